@@ -52,7 +52,7 @@ var knownFiles = map[string]fileContents{
 		required:     "installed lock leases tenants|tenants_marked newest|newest_marked oldest|oldest_marked heads|heads_marked lease rates save save_rates purge_rates",
 		optional: []string{
 			"convert_times", // converts due times that another program wrote as text (SQLite)
-			"sorts_as_utf8", // without it, the marks of a search skip nothing (Postgres)
+			"sorts_as_utf8", // without it, a throttled claim cannot use its marks to skip rows (Postgres)
 			"leases_marked", // skips the ended leases that an old snapshot retains (Postgres)
 		},
 	},
@@ -128,7 +128,7 @@ var knownFiles = map[string]fileContents{
 		fileOptional: true,
 		required:     "lock_records find_records begin_records unstage_records unpostpone_records bury_records requeue_records forget_records",
 	},
-	"parts.sql":    {fileOptional: true}, // has no statements
+	"parts.sql":    {fileOptional: true}, // holds only SQL fragments, which the statements of other files include
 	"consumer.sql": {fileOptional: true, required: "name_consumer has_former find_former"},
 	// The first two statements change planner settings (Postgres). has_indexes enables the statements
 	// that need the indexes of migration 5.
@@ -251,7 +251,8 @@ var optionalInboxEraseStatements = []string{
 var optionalInboxCancelStatements = []string{
 	"available", "lock_wait",
 	// Custom dialects written for earlier releases lack the following statements. Without unclaim, a
-	// claimed message counts as running. Without the others, a mark ends after Retention.Stored.
+	// claimed message counts as running. Without the others, the mark of a canceled message ends after
+	// Retention.Stored.
 	"unclaim", "expired", "strip", "delete_expired", "purge_stripped",
 }
 

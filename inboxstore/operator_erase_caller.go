@@ -78,8 +78,8 @@ var errYield = fmt.Errorf("another handler locks one of the messages; return thi
 // That is the case if m sorts before all of the caller's own messages, by ID and then by consumer.
 //
 // Concurrent handlers compute the same order without communicating. The handler with the lowest message therefore
-// yields to no other, and all others yield to it. They wait for only half of the lock timeout, so their rollbacks
-// release their messages before its full timeout expires.
+// yields to no other, and all others yield to it. The yielding handlers wait for only half of the lock timeout. Their
+// rollbacks thus release their messages while the handler that continues is still waiting for those locks.
 func (c eraseCaller) yieldsTo(m messageRef) bool {
 	// A handler in leased mode has no transaction, and a caller without own messages locks none that the erasure
 	// selects. Yielding would release nothing in either case.
@@ -145,8 +145,8 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	if !e.DryRun {
 		deferred := r.caller.Defer(erase)
 
-		// Defer fails if the handler has already returned, so the message is erased now, like any other. Apart
-		// removes any transaction from ctx, unless a second transaction would have to wait for that one.
+		// Defer fails if the handler has already returned, so the message is erased now, like any other.
+		// DetachIfPossible removes any transaction from ctx, unless a second transaction would have to wait for it.
 		if !deferred {
 			return r.countResult(r.eraseMessage(optional.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
 		}

@@ -75,8 +75,9 @@ func (*copyingTransitions) buryUndecodable(context.Context, outboxstore.Rejectio
 	return errors.ErrUnsupported
 }
 
-// enqueue runs a statement that adds a broker's message to the retry queue. It does not replace the content of an
-// earlier copy, or delete a dead one.
+// enqueue runs a statement that adds a broker's message to the retry queue. The statement receives the queue, ID, topic,
+// payload and metadata of r, and then args. enqueue does not replace the content of an earlier copy, or delete a dead
+// one.
 func (s *copyingTransitions) enqueue(
 	ctx context.Context,
 	r *record,
@@ -88,6 +89,7 @@ func (s *copyingTransitions) enqueue(
 	return err
 }
 
+// reschedule ends the lease of a failed delivery, stores its error, and makes its row due after wait.
 func (s *copyingTransitions) reschedule(
 	ctx context.Context,
 	claim *rowClaim,
@@ -98,6 +100,7 @@ func (s *copyingTransitions) reschedule(
 	return s.rows.postponeAgain(ctx, claim, failed, wait, escape)
 }
 
+// buryFromBroker inserts a new dead row for a broker's message, instead of updating a claimed row in place.
 func (s *copyingTransitions) buryFromBroker(ctx context.Context, _ *rowClaim, failed *record, escape escapeFunc) error {
 	return s.rows.insertDead(ctx, failed, escape)
 }
@@ -108,7 +111,7 @@ func (s *copyingTransitions) replay(ctx context.Context, seqs []int64) (consumer
 }
 
 // giveUp deletes a retrying row, and inserts a dead row with its content. It also deletes the message's failure count.
-// It returns [inbox.ErrInFlight] if deleteRetrying finds no row to delete.
+// It returns [inbox.ErrInFlight] if the row is missing, has a current lease, or is not retrying.
 func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, escape escapeFunc) (consumer string, err error) {
 	var (
 		r                   record
@@ -118,6 +121,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, escape escap
 		occurred            storage.Time
 	)
 
+	// The statement deletes row seq if it has failed or is in a retry queue, whose name ends with RetrySuffix.
 	found, err := s.db.Row(ctx, s.deleteRetrying, []any{seq, rowformat.RetrySuffix},
 		&r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
 		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)

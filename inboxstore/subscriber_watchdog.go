@@ -16,7 +16,7 @@ import (
 type watchdog struct {
 	timeout  time.Duration
 	logger   watermill.LoggerAdapter
-	overruns *activity.Overruns // shows the overdue runs to other processes; nil for a Memory
+	overruns *activity.Overruns // shows the overdue runs to other processes; nil for the memory store
 	timers   sync.WaitGroup     // counts the timers and their reports, for which a subscription waits when it ends
 }
 
@@ -28,8 +28,8 @@ func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
 	return w
 }
 
-// watchedRun measures one delivery. It omits the wait for a worker or an in-flight limit, so that the
-// messages behind a hung handler are not reported.
+// watchedRun times one delivery. The subscriber calls start only after the wait for a worker or an in-flight limit, so
+// that the messages behind a hung handler are not reported.
 type watchedRun struct {
 	*watchdog
 	claim *rowClaim
@@ -50,8 +50,8 @@ func (r *watchedRun) start() {
 	}
 }
 
-// end stops the timer or the report, and returns whether the run had started. It logs a run that HandleTimeout has
-// canceled, if the timer has not done so.
+// end stops the timer, or makes a running call of report return. It returns whether start had started the timer. If
+// HandleTimeout has canceled the delivery and the timer has not fired yet, end logs the timeout instead of report.
 func (r *watchedRun) end() (started bool) {
 	r.mu.Lock()
 	r.ended = true
@@ -73,8 +73,8 @@ func (r *watchedRun) end() (started bool) {
 	if timer.Stop() {
 		defer r.timers.Done()
 
-		// The timer that cancels the message's context has started earlier than this one. A handler that it has
-		// stopped can therefore end just before this timer fires, and is still logged.
+		// HandleTimeout also cancels the message's context, through a deadline that began before r.timer. A canceled
+		// handler can therefore return just before r.timer fires. Its timeout must still be logged.
 		if r.claim.stored.TimedOut() {
 			r.log()
 		}

@@ -19,7 +19,8 @@ import (
 // This file handles an ID that arrives with different payloads. The inbox handles only one of them, and skips the
 // others as duplicates. Every consumer gets a warning, and Config.Strict adds a [payloadSaver].
 //
-// [identity.ReuseDetector] detects the reuse. A sighting is its record of one delivery.
+// [identity.ReuseDetector] detects the reuse. A job holds the detector in its field payloads, and the parameter s
+// identifies the current delivery in it.
 //
 // A success supersedes a failed message if it processes another payload under that message's ID. The store would then
 // treat the failed message as a duplicate, and its payload would be lost. The payloadSaver therefore moves it to a dead
@@ -79,7 +80,8 @@ type payloadSaver struct {
 func (p *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) error {
 	d := e.record.Delivery
 
-	// A message that an operator has edited has no sighting, so its row shows whether it is a second payload.
+	// The detector does not track a message that an operator has edited. The message's row shows instead whether it
+	// was stored as the second payload of its ID.
 	editedSecondPayload := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload &&
 		!identity.ReachedInboxWithOtherID(d)
 	if d.Result().Outcome != delivery.Duplicate {
@@ -92,7 +94,7 @@ func (p *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) er
 	warnOfReusedID(&e.job)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
-	// Resolve waits for the concurrent deliveries of the ID in this process. If none of them has processed the ID, this
+	// Wait for the concurrent deliveries of the ID in this process. If none of them has processed the ID, this
 	// process cannot know which payload was processed. The message is then stored with a warning.
 	differs, certain := e.payloads.AwaitAndCompare(s)
 	if certain && !differs {
@@ -121,7 +123,7 @@ func (p *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) er
 	// resolveFailure has set the delivery's outcome to failed. If the inbox has delivered the message, its subscriber
 	// would then mark the delivered row as dead too, so the outcome is set back.
 	if d.Stored != nil {
-		d.SetOutcome(delivery.Duplicate, nil)
+		d.SetOutcome(delivery.Duplicate, nil) // only a failure has a cause
 	}
 	return nil
 }
@@ -170,7 +172,8 @@ func (p *payloadSaver) saveIfSuperseded(e *executor, s identity.TrackedDelivery,
 // [executor.callNext] uses it to spare all other deliveries the query for that failed message.
 func (p *payloadSaver) maySupersede(d *delivery.Delivery, s identity.TrackedDelivery) bool {
 	mayHaveOtherPayload := s.MayHaveOtherPayloadStored
-	if d.Stored != nil { // only a separate row can have another payload
+	if d.Stored != nil {
+		// A row normally has the message's ID, so no other row can have it. DeliveredID is set if the IDs differ.
 		mayHaveOtherPayload = d.Stored.DeliveredID != ""
 	}
 	return mayHaveOtherPayload && p.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
@@ -178,7 +181,7 @@ func (p *payloadSaver) maySupersede(d *delivery.Delivery, s identity.TrackedDeli
 
 // callNextAndSave replaces [executor.callNext] if a success may supersede a failed message. It runs the following
 // stages, and moves that message to a dead row. It reads the failed message first, because the store hides it once the
-// ID is processed.
+// ID is processed. hasSeveralPayloads reports whether the ID has arrived with different payloads.
 func (p *payloadSaver) callNextAndSave(
 	e *executor,
 	s identity.TrackedDelivery,
@@ -191,8 +194,8 @@ func (p *payloadSaver) callNextAndSave(
 		return err
 	}
 
-	// Leave tells e.payloads that this delivery has ended. The closure makes it run even after a panic, and before
-	// mayHaveCommitted. That method waits for all running deliveries of the ID, and would otherwise wait for this one.
+	// The closure makes EndDelivery run even after a panic, and before mayHaveCommitted. mayHaveCommitted waits for all
+	// running deliveries of the ID, and would otherwise wait for this one.
 	run := func() ([]*message.Message, error) {
 		defer func() { hasSeveralPayloads = e.payloads.EndDelivery(s, d) }()
 
@@ -238,6 +241,7 @@ func (p *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 			return nil
 		}
 
+		// The store needs these details to keep the dead hook from committing twice for the moved message.
 		details := r.ForDeadHook(r.Key.MessageID).Details
 		details.Tenant = r.Key.Tenant
 
@@ -319,7 +323,7 @@ func (p *payloadSaver) mayHaveCommitted(e *executor, s identity.TrackedDelivery)
 	}
 
 	// The ID is processed, or the lookup has failed. If this process has handled another delivery of the ID, that
-	// delivery explains the processed ID. Resolve reports that in its second result.
+	// delivery explains the processed ID.
 	_, handledByAnother := e.payloads.AwaitAndCompare(s)
 	return !handledByAnother
 }
@@ -334,9 +338,10 @@ func (p *payloadSaver) moveAfterCommit(e *executor, r identity.Record, cause err
 	outcome, outcomeCause := d.Outcome()
 	defer d.SetOutcome(outcome, outcomeCause)
 
-	_ = e.retryUntilAvailable(func() error { // each failure is logged, and this delivery has committed
+	// The error is dropped, because this delivery has already committed, and each failure is logged.
+	_ = e.retryUntilAvailable(func() error {
 		_, err := e.writer.storeFailure(r, e.newFailure(reusedID, cause, noAdvanceCount))
-		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
+		if errors.Is(err, inbox.ErrInFlight) { // the superseded message is being replayed, or was erased
 			return nil
 		}
 		return err

@@ -117,8 +117,9 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		// reportingResult records the result in the delivery for the outer stages.
 		next = countErrorsAsAttempts(next)
+
+		// reportingResult records the result in the delivery for the outer stages.
 		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 			// A probe runs the application's middlewares only to learn the message's ID, so it must not take a lease.
 			if isProbe(msg) {
@@ -295,7 +296,7 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 	msg.SetContext(ctx)
 
 	insertOutgoing := func(ctx context.Context) error {
-		// Finish makes the writes that the handler's calls have deferred until the message is marked as processed.
+		// The handler's library calls, such as Erase, can defer writes until the message is marked as processed.
 		if err := handling.RunDeferred(ctx); err != nil {
 			return err
 		}
@@ -330,6 +331,7 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 	h.metrics.Commit.Since(ctx, began, h.key.Consumer)
 	h.metrics.Handled.Add(ctx, 1, h.key.Consumer)
 
+	// The outbox has stored the returned messages, so Watermill must not publish them too.
 	if h.cfg.Outbox != nil {
 		return nil, nil
 	}
@@ -382,21 +384,22 @@ func (h *leasedRun) reportLostLease(err error) error {
 
 // leasedRun is the lease on one message while its handler runs.
 //
-// If the message is delivered from the inbox table and key.Claim is set, the inbox subscriber
-// already holds and renews a lease on it. hold then takes no second lease, and uses the
-// subscriber's lease to mark the message as processed.
+// If key.Claim is set, the inbox subscriber already holds and renews a lease on the message. The run then takes no
+// second lease, and uses the subscriber's lease to mark the message as processed.
 type leasedRun struct {
 	*leasedMiddleware
 	key           inbox.Key
 	leaseDuration time.Duration
 	lease         inbox.Lease
-	firsts        *inbox.Firsts // why a duplicate is skipped
+	firsts        *inbox.Firsts // TakeLease records here why a message is a duplicate, for reportDuplicate
 	lostInOutage  atomic.Bool   // the lease was lost because the database was unavailable
 }
 
-// acquire acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
-// It retries while the database is unavailable. If an earlier try committed but its response was
-// lost, acquire recognizes that lease by its token and uses it.
+// acquire takes the lease in a separate transaction, and sets h.lease and h.firsts. If the inbox subscriber already
+// holds a lease, acquire only checks that one.
+//
+// acquire retries while the database is unavailable. If an earlier try committed but its response was
+// lost, it recognizes that lease by its token and uses it.
 func (h *leasedRun) acquire(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
 		return h.startUnderClaim(msg.Context())
@@ -472,7 +475,7 @@ func (h *leasedRun) commitSuccess(msg *message.Message, insertOutgoing func(cont
 		stop := context.AfterFunc(d, cancel)
 		defer stop()
 
-		msg.SetContext(ctx)
+		msg.SetContext(ctx) // the deferred function in run restores the original context
 	}
 
 	ignoreLoss := func(error) {} // the transaction detects a lost lease

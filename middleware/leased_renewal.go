@@ -26,9 +26,11 @@ import (
 var errRenewalOutage = errors.New("the database was unavailable")
 
 // startRenewing extends the lease every quarter of its duration, until stop is called or ctx is canceled.
-// It calls cancelHandler if the handler must stop.
+// If the lease is lost, it calls cancelHandler. It also sets h.lostInOutage then, from which reportLostLease learns
+// whether to add errRenewalOutage to the run's error.
 func (h *leasedRun) startRenewing(ctx context.Context, cancelHandler context.CancelCauseFunc) (stop func()) {
-	ctx = txmark.Unobserved(ctx) // a renewal is no effect of the handler
+	// [delivery.Effects] observes the database calls that use ctx, and must not count a renewal as the handler's work.
+	ctx = txmark.Unobserved(ctx)
 
 	// The inbox subscriber renews the lease of an accepted message.
 	if claim, ok := h.key.Claim.(delivery.LeaseStarter); ok {
@@ -70,7 +72,8 @@ func (h *leasedRun) startRenewing(ctx context.Context, cancelHandler context.Can
 				}
 			}
 
-			if renewing.Err() == nil { // otherwise the handler has returned, and the lease token decides
+			// If stop was called, there is no handler to cancel. Completing or releasing the lease checks its token.
+			if renewing.Err() == nil {
 				h.lostInOutage.Store(h.work.Class(err) == dialect.Infrastructure)
 				cancelHandler(inbox.ErrLeaseLost)
 			}
@@ -102,7 +105,8 @@ func (h *leasedRun) watchClaim(
 			case <-notRenewed:
 			}
 
-			// After an error, the next renewal causes another check.
+			// The subscriber's renewal has skipped the row, which may only have been locked, so ask the store. If that
+			// query fails, the next skipped renewal causes another one.
 			if isClaimLost(ctx, h.key.Claim, h.leaseDuration) && ctx.Err() == nil {
 				cancelHandler(inbox.ErrLeaseLost)
 				return

@@ -16,8 +16,7 @@ import (
 // risky only cause warnings; see plan_notices.go.
 
 // validate returns all errors in the router's configuration, which must already have its defaults. store holds the
-// optional interfaces of c.Inbox. Each call of Check adds an error to p if its condition is true, so the condition
-// describes the invalid setting.
+// optional interfaces of c.Inbox.
 func (c Config) validate(store storeFeatures) error {
 	p := pipeline.Problems{Prefix: "router: "}
 
@@ -58,7 +57,7 @@ func (c Config) validate(store storeFeatures) error {
 		"Retry.Pauses is set, but Inbox is nil, and delayed retries require an inbox; pass inboxstore.New(work)")
 	c.Retry.validate(&p, "Retry", c.Retention)
 
-	// setDefaults has already replaced the zero values, so only negative ones fail here. Duration rejects those too.
+	// setDefaults has already replaced the zero values, so only negative ones fail these three checks.
 	p.AddIf(c.Retention.Chunk < 1,
 		"Retention.Chunk must not be negative, got %d; use 0 for the default", c.Retention.Chunk)
 	p.CheckDuration("CloseTimeout", c.CloseTimeout)
@@ -95,7 +94,7 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 	p.AddIf(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
 
-	// Validate accepts a nil unit of work and returns an error for it, which is omitted for the same reason.
+	// UnitOfWork.Validate returns an error for a nil receiver. That error is also omitted if a store is invalid.
 	errs := []error{inboxErr, outboxErr}
 	if c.UnitOfWork != nil || storesValid {
 		errs = append(errs, c.UnitOfWork.Validate())
@@ -121,7 +120,6 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 // validate adds the problems of r to p. name is the setting that holds r, for the error texts. retention is the
 // router's retention with its defaults, in which a negative value means indefinitely.
 func (r Retry) validate(p *pipeline.Problems, name string, retention Retention) {
-	// Tries checks the settings of immediate retries, and Backoff those of delayed retries.
 	p.CheckTries(name, r.Tries, r.Interval, r.MaxInterval)
 	p.CheckBackoff(name, r.Pauses, r.MaxAttempts)
 

@@ -152,8 +152,9 @@ func (h *healthState) removeBroker(b *brokerCheck) {
 	h.brokers = slices.DeleteFunc(h.brokers, func(b *brokerCheck) bool { return b.users == 0 })
 }
 
-// registerHealthChecks adds the subscriber to the readiness check. It also clears the liveness failure
-// of the handler's previous subscription.
+// registerHealthChecks adds the subscriber to the readiness check, and stores that check in s.brokerCheck for
+// removeBroker. It also sets s.healthLabel, and removes that label from endedSubscriptions. An entry there is left by
+// an earlier subscription of the handler, and makes [Router.Live] fail.
 func (s *subscription) registerHealthChecks() {
 	h := &s.router.health
 	spec := s.request.spec
@@ -172,7 +173,7 @@ func (s *subscription) registerHealthChecks() {
 	delete(h.endedSubscriptions, s.healthLabel)
 }
 
-// addPublisherChecks adds the router's publishers to the readiness check.
+// addPublisherChecks adds the router's publishers to the readiness check. They are never removed.
 func (r *Router) addPublisherChecks() {
 	// r.forwarders has one forwarder for each route, in the same order.
 	for i, route := range r.cfg.routes() {
@@ -280,7 +281,7 @@ const maxBlockedWrites = 3
 var errWritesBlocked = errors.New("writes time out; check for a lock on the whole inbox or outbox table")
 
 // testWriteStatement returns a statement that touches no row but fails on a read-only server, or "" if there is nothing
-// to check.
+// to check. It uses the inbox's table if the inbox is a SQL store, and otherwise the outbox's table.
 //
 // The statement is a SELECT FOR UPDATE, which the server treats as a write. It is better than a query of the server's
 // settings in two ways. It succeeds for a database user who is exempt from the read-only setting. Its failure also

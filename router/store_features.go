@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// storeFeatures describes what the inbox store and its dialect can do beyond what [Inbox] requires. The first four
-// fields are nil if the store lacks the methods for them.
+// storeFeatures describes what the inbox store and its dialect can do beyond what [Inbox] requires. acceptor, renames,
+// backlog and pauses are nil if the store lacks the methods for them.
 type storeFeatures struct {
 	acceptor inboxstore.Acceptor // stores messages, which the router then delivers from the inbox
 	renames  renameStore
@@ -26,7 +26,7 @@ type storeFeatures struct {
 // renameStore records when a consumer was renamed, and finds messages that were processed under its
 // former name.
 //
-// The result kept of NameConsumer reports whether inbox rows may remain under the former name.
+// NameConsumer returns true if inbox rows may remain under the former name.
 type renameStore interface {
 	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
 	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)

@@ -51,14 +51,14 @@ func (s *subscription) trackInFlight(sent sentMessage) {
 	}
 }
 
-// sweepInterval is the interval at which pump calls sweepSettled while messages are in flight.
+// sweepInterval is the interval at which [subscription.pump] calls sweepSettled while messages are in flight.
 const sweepInterval = time.Second
 
 // sweepSettled drops the settled messages, so that an idle subscription holds no payloads.
 //
 // It restarts its own timer while any message is still in flight.
 func (s *subscription) sweepSettled() {
-	// detectConcurrency treats nil like a settled message, so its reference can be dropped too.
+	// s.previousMessage also holds a payload. Its reader, detectConcurrency, treats nil like a settled message.
 	if s.previousMessage != nil && isSettled(s.previousMessage) {
 		s.previousMessage = nil
 	}

@@ -31,7 +31,7 @@ func (w *UnitOfWork) findRowSecurity(ctx context.Context) (found rowsecurity.Fin
 		return err
 	}
 
-	// Outside a transaction, try Look first, which takes a single round trip. If the driver does not support Look, or
+	// Outside a transaction, try Look first, which needs no BEGIN or COMMIT. If the driver does not support Look, or
 	// the database is busy, fall back to Do, which retries. Inside a transaction, Do creates a savepoint, so that a
 	// failed check cannot abort the caller's transaction.
 	if w.findTx(ctx) == nil {

@@ -120,7 +120,7 @@ func (t *tx) runHooksFrom(first int, committed bool) {
 	runHooks(due, committed)
 }
 
-// takeHooks removes and returns the hooks from index mark onward. The caller runs them after t.mu is unlocked.
+// takeHooks removes and returns the hooks from index first onward. The caller runs them after t.mu is unlocked.
 func (t *tx) takeHooks(first int) []hook {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -17,9 +17,10 @@ import (
 // pqBackends records the lib/pq connections that the library has used, so that CloseEnded can free those that are
 // stuck.
 //
-// A half-open connection accepts statements but never responds. While the library has a connection checked out, a watch
-// closes it in that case. But database/sql also makes calls without a watch, for example to close the cached statements
-// of an expired connection. lib/pq never gives up such a call, so the pool would lose the connection permanently.
+// A half-open connection accepts statements but never responds. While the library has a connection checked out,
+// package halfopen watches it, and closes it in that case. But database/sql also makes calls on unwatched connections,
+// for example to close the cached statements of an expired one. lib/pq never gives up such a call, so the pool would
+// lose the connection permanently.
 //
 // This type therefore stores the socket and the server process, or backend, of each connection. CloseEnded closes the
 // sockets whose process no longer exists, which makes the stuck call return.
@@ -57,7 +58,7 @@ func backendOf(native any) pqBackend {
 // add records a driver's connection, unless it is already known.
 func (b *pqBackends) add(native any) {
 	key := introspect.Address(native)
-	if key == nil { // a wrapper that is not a pointer
+	if key == nil { // native is a wrapper that is not a pointer, so its socket identifies it
 		key = introspect.Address(backendOf(native).Socket)
 	}
 
@@ -116,7 +117,8 @@ func (p *watchedPool) CloseEnded() {
 
 	time.AfterFunc(halfopen.Interval, p.backends.queryThrottle.Unlock)
 
-	// The application's driver hooks run below, on a background goroutine, where a panic would end the process.
+	// The query can run the application's driver hooks. CloseEnded runs on a background goroutine, so their panic
+	// would end the process.
 	defer func() { _ = recover() }()
 
 	// The query uses a temporary connection, because the pooled ones may all be stuck. If it fails, there is no proof,

@@ -118,8 +118,8 @@ func Guard(o Options) Router {
 }
 
 // findBypass rejects a call on the pool that belongs to a unit of work. If ctx carries a transaction, the call belongs
-// to it while it is open. If ctx has the mark of uow.Detach, which matches neither case below, the call is allowed. If
-// ctx has neither, the call stack shows whether a unit of work is running the call.
+// to it while it is open. uow.Detach stores a value that is neither a Carrier nor nil, so a detached call is allowed.
+// If ctx has no value, the call stack shows whether a unit of work is running the call.
 func findBypass(ctx context.Context) (Scope, error) {
 	var inUnit bool
 	switch value := ctx.Value(txmark.TransactionsKey{}).(type) {

@@ -53,7 +53,7 @@ func (r *yieldingRows) scanSource(i int, dest any) (streaming bool, err error) {
 	targets[i] = dest
 	if err := r.source.Scan(targets...); err != nil {
 		// A failure of the source itself takes precedence. Otherwise err wraps the decoding error with the column's
-		// index and name. That wrapper is removed, because database/sql adds them again for the virtual rows.
+		// index and name. That wrapper is removed, because database/sql adds them again when ScanColumn returns.
 		return true, r.scope.RecordError(cmp.Or(r.source.Err(), errors.Unwrap(err), err))
 	}
 
@@ -79,7 +79,8 @@ func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any)
 			"cannot decode them there (%w); scan into an sql.Scanner, or close the rows before the next statement starts", err, cause)
 	}
 
-	// Only pgx's decoding can be repeated for a stored value. It needs the connection, which Borrow reserves.
+	// Only pgx's decoding can be repeated for a stored value. It needs the connection, which WithIdleConn
+	// reserves. If DriverRows fails, inner is nil, and convert gets the error as its cause.
 	inner, err := introspect.DriverRows(r.origin)
 	if _, decodes := inner.(driver.RowsColumnScanner); !decodes || r.scope.Session == nil {
 		return convert(err)

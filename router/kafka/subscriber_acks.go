@@ -9,12 +9,13 @@ import (
 // watcher is a goroutine that waits for one message at a time. If a subscription for batches already has
 // many busy watchers, a single goroutine polls its further messages instead.
 
-// nackDelay is the wait before a nacked message is delivered again. It grows with the number of waiting
-// messages, so that about InFlight of them are repeated in that time and the others can still run.
+// nackDelay is the wait before a nacked message is delivered again. scheduleRedelivery multiplies it
+// if many nacked messages are waiting.
 const nackDelay = 100 * time.Millisecond
 
-// Batches keep hundreds of messages unacked. A goroutine for each would cost several context switches per
-// message, and would make the runtime start the handlers' goroutines with stacks that are too small.
+// Batches keep hundreds of messages unacked. A goroutine for each would cost several context switches per message.
+// The Go runtime also sizes a new goroutine's stack by the average of the existing stacks. Hundreds of small stacks
+// would lower that average, so every handler's stack would have to grow by copying.
 const (
 	maxWatchers       = 32 // further messages are polled
 	ackPollInterval   = 2 * time.Millisecond
@@ -63,7 +64,7 @@ func (q *subscription) pollAcks() {
 			select {
 			case d := <-q.toPoller:
 				pending = append(pending, d)
-			case <-q.lastCommitDone:
+			case <-q.lastCommitDone: // the subscription has ended, and can commit no more acks
 				return
 			}
 		}
@@ -111,8 +112,8 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 // runWatcher is the body of a watcher. It waits for the result of d and reports it to the scheduler. After an ack,
 // it waits for another delivery from q.toWatcher. After a nack, it waits out the redelivery delay and ends.
 //
-// Watchers are reused, because the Go runtime sizes a new goroutine's stack by the average of the existing stacks.
-// Each new watcher would thus allocate a stack as large as those of the handlers.
+// Watchers are reused, because a new goroutine's stack has the average size of the existing stacks. While there are
+// few watchers, the handlers' large stacks dominate that average, so each new watcher would allocate a large stack.
 func (q *subscription) runWatcher(d pendingAck) {
 	for {
 		acked := q.awaitAck(d)
@@ -126,7 +127,8 @@ func (q *subscription) runWatcher(d pendingAck) {
 
 		q.scheduler.finishAcked(d.record)
 
-		// With that many busy watchers, a subscription for batches polls its further deliveries.
+		// While maxWatchers others are busy, a subscription for batches sends new deliveries to the poller, so this
+		// watcher is not needed.
 		surplus := otherWatchers >= maxWatchers && q.forBatches
 		if surplus {
 			return
@@ -164,8 +166,8 @@ func (q *subscription) scheduleRedelivery(r *record) {
 	othersWaiting := q.awaitingRedelivery.Add(1) - 1
 	defer q.awaitingRedelivery.Add(-1)
 
-	// Each further InFlight waiting records add one nackDelay. With a fixed delay, many failing records would
-	// occupy all slots with their redeliveries.
+	// The subscription has inFlightLimit slots for unacked records. With a fixed delay, many failing records would
+	// occupy all of them. The delay therefore grows, so that about inFlightLimit records restart per nackDelay.
 	delay := nackDelay * time.Duration(1+othersWaiting/int64(q.inFlightLimit()))
 	r.nacks++
 

@@ -70,7 +70,7 @@ func newConnection(
 	writeTimeout time.Duration,
 	logger watermill.LoggerAdapter,
 ) *connection {
-	nodes, _ := parseNodes(cfg) // validate has checked the addresses
+	nodes, _ := parseNodes(cfg) // the validation of the publisher's or subscriber's config has checked the addresses
 	c := &connection{
 		cfg:             cfg,
 		credentials:     credentials,
@@ -116,7 +116,7 @@ func (c *connection) openChannel(ctx context.Context) (*amqp.Channel, error) {
 
 // serverVersion returns the version that the broker has announced, or "" if it is unknown.
 //
-// A subscription that orders by key uses it to learn how the broker treats a consumer timeout.
+// A subscription that orders by key uses the version to learn how the broker treats a consumer timeout.
 func (c *connection) serverVersion() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,8 +185,8 @@ func (a *dialAttempt) isExpired() bool {
 }
 
 // dial connects to the broker, and stores the result in the attempt that the callers of ensureOpen wait for. After a
-// success, it makes the new connection the current one, resets the backoff and starts [connection.watchNotifications].
-// After a failure, it sets the earliest time of the next dial.
+// success, it makes the new connection the current one, resets the backoff and c.publishersBlocked, and starts
+// [connection.watchNotifications]. After a failure, it sets the earliest time of the next dial.
 func (c *connection) dial(a *dialAttempt) {
 	defer close(a.done)
 
@@ -202,7 +202,7 @@ func (c *connection) dial(a *dialAttempt) {
 	c.mu.Lock()
 	if c.closed { // close was called during the dial
 		c.mu.Unlock()
-		_ = c.disconnect(conn, sock)
+		_ = c.disconnect(conn, sock) // no caller has used the connection, so a failure loses nothing
 		a.err = ErrClosed
 		return
 	}

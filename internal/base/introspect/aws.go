@@ -32,8 +32,9 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 		return p, nil
 	}
 
-	// The findings go to a copy, so that p has only Service after an error or a panic.
 	r := newFieldReader(publisher)
+
+	// The findings go to a copy, so that p has only Service after an error or a panic.
 	found := p
 
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {

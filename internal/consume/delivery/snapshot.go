@@ -67,7 +67,7 @@ func (s Snapshot) Restore(msg *message.Message) {
 
 // Message returns a copy of the snapshot that application code may change.
 func (s Snapshot) Message(ctx context.Context) *message.Message {
-	msg := message.NewMessageWithContext(ctx, s.UUID, nil)
+	msg := message.NewMessageWithContext(ctx, s.UUID, nil) // Restore fills in the payload
 	s.Restore(msg)
 	return msg
 }

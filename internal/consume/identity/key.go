@@ -11,7 +11,10 @@ import (
 
 // This file computes the key under which the inbox stage deduplicates a message. For a broker's message, that is the
 // result of the application's key functions. A message that the inbox delivers also has a key in its row. That key is
-// either fixed, as for a message stored by Accept, or is weighed against a new computation; see key_stored.go.
+// either fixed, as for a message stored by Accept, or [retryKey] chooses between it and a newly computed key.
+//
+// A delivery's "entry" is the UUID and key that the message had before the application's middlewares ran; see
+// [delivery.Entry]. The "parts" of a message are the messages into which one of those middlewares splits it.
 
 // KeyFunctions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
 type KeyFunctions struct {
@@ -19,7 +22,7 @@ type KeyFunctions struct {
 	IdempotencyKey      func(*message.Message) (tenant, key string)
 	// OnlyUUID is set if the application has neither a MessageID nor an IdempotencyKey function.
 	OnlyUUID bool
-	// Logger carries the policy for [LogIDAmbiguous]. It may be nil.
+	// Logger tells whether Config.Strict rejects the ambiguous IDs of [LogIDAmbiguous]. It may be nil.
 	Logger watermill.LoggerAdapter
 }
 
@@ -170,15 +173,15 @@ func (f KeyFunctions) estimateID(msg *message.Message) string {
 // HasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
 // row, without recomputing that key. This is true, for example, of messages stored by Accept.
 func HasFixedKey(s *delivery.Stored) bool {
-	if s.FromAccepted {
+	if s.FromAccepted { // the row holds the remaining parts of a message from Accept
 		return true
 	}
 	if s.GeneratedID { // the row's ID is not that of the message
 		return false
 	}
 
-	// A message from Accept has a fixed key. So does any row whose key carries the subscriber's lease (Claim), because
-	// that lease is valid only for the row's ID.
+	// Broker is false for a message from Accept, which has a fixed key. So does any row whose key carries the
+	// subscriber's lease (Claim), because that lease is valid only for the row's ID.
 	return !s.Broker || s.Key.Claim != nil
 }
 

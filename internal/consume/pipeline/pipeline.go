@@ -80,22 +80,23 @@ type Stages struct {
 type Application struct {
 	// HasNoMiddlewares is set if there are known to be none.
 	HasNoMiddlewares bool
-	// ProbeMiddlewares is the setting ProbeMiddlewares, which lets them see a success for an unprocessed message.
+	// ProbeMiddlewares is the setting of that name. It lets a [delivery.Probe] run the middlewares without the handler,
+	// so they can see a success for an unprocessed message.
 	ProbeMiddlewares bool
 }
 
-// Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the
-// following stages, which keep a [delivery.Probe] from the handler.
+// Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the following stages.
+// Attempts can send a [delivery.Probe] through them to learn a message's ID, and they stop it before the handler.
 type Attempts interface {
 	// Handle runs one delivery.
 	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
-	// MayDeadLetter reports whether a failed delivery still decides about its message. It does not if the whole message
-	// is processed or a duplicate, or if the delivery has lost its lease on a stored message.
+	// MayDeadLetter reports whether the message of a failed delivery may go to the dead-letter topic. It may not if
+	// the whole message is processed or a duplicate, or if the delivery has lost its lease on a stored message.
 	MayDeadLetter(msg *message.Message) bool
 	// NextPart is called if the application's middlewares pass on a message again in the same delivery,
-	// for example as another part of a split message. After an error, that message must not run.
+	// for example as another part of a split message. If it returns an error, that message must not run.
 	NextPart(msg *message.Message) error
 	// SkipStored is a stage inside the application's middlewares. It keeps a message from the handler if only
 	// those middlewares reveal that it is already retrying or dead in another row.

@@ -19,8 +19,8 @@ import (
 // stores it, and the inbox lists it for a waiting message with an ordering key.
 const NeverFailedText = "waits behind a failed message of its ordering key"
 
-// FromColumn converts the state column of inbox_stored or outbox_messages to the public constant. The values that are not
-// listed, such as "dead", are the same in both.
+// FromColumn converts the state column of inbox_stored or outbox_messages to the public constant. The values that are
+// not listed, such as "dead", are the same in both.
 func FromColumn(stored string) inbox.State {
 	switch stored {
 	case "pending":
@@ -52,10 +52,10 @@ func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
 	}
 }
 
-// SetPausedAndBlocked sets Paused and Blocked in the pending elements of found. The state column cannot show either: a pause is
-// a row in another table, and a message is blocked by another message with its ordering key.
+// SetPausedAndBlocked sets Paused and Blocked in the pending elements of found. The state column cannot show either: a
+// pause is a row in another table, and a message is blocked by another message with its ordering key.
 //
-// Explain runs two queries if any element is pending. A field stays false if its table or statement is missing. A
+// It runs two queries if any element is pending. A field stays false if its table or statement is missing. A
 // nil Reader does nothing.
 func (r *Reader) SetPausedAndBlocked(ctx context.Context, found []inbox.Finding) error {
 	var seqs []int64

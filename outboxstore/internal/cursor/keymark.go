@@ -21,7 +21,7 @@ const (
 // The mark is only a hint. A claim still starts at the oldest unfinished row of a key, so a row below
 // the mark may wait until the mark expires, but is never overtaken.
 //
-// The lock of the owning scan guards a keyMark.
+// A keyMark belongs to a [Scan] or a [FilterScan], whose mutex guards it.
 type keyMark struct {
 	seq            int64     // the mark; there is none unless it is positive
 	expiresAt      time.Time // from then on, searches ignore seq, and so find any row below it
@@ -60,11 +60,12 @@ func (m *keyMark) recordHighestClaimed(rows []Row) {
 // set starts a new mark after all keys were searched without one. oldest is the lowest sequence
 // number that the mark must include, or 0 if there is none.
 func (m *keyMark) set(oldest int64, expires time.Time) {
-	if oldest == 0 {
+	if oldest == 0 { // no unfinished row has an ordering key, so place the mark near the latest claim
 		oldest = m.highestClaimed
 	}
 
-	// The search may have missed the rows of a rewind that happened while it ran.
+	// The search may have missed the rows of a rewind that happened while it ran, so the mark must not exceed
+	// m.rewoundTo. If the result is not positive, there is no mark.
 	m.seq = min(max(oldest, 0)-keyMarkLag, m.rewoundTo)
 	m.expiresAt = expires
 }
@@ -85,7 +86,10 @@ func (m *keyMark) recordUnmarkedSearch(afterKey, stoppedAtKey string, oldest int
 	reachedLastKey := stoppedAtKey == ""
 	if reachedLastKey {
 		m.set(oldest, expires)
-		m.rewoundTo = math.MaxInt64 // the same claim may begin the next search
+
+		// The new mark includes the earlier rewinds. They are forgotten here, because the same claim may start again at
+		// the first key without another call of beginSearch.
+		m.rewoundTo = math.MaxInt64
 		return
 	}
 

@@ -74,6 +74,7 @@ func (c *Cron) utcOffset(t time.Time) time.Duration {
 
 // nextWallTime returns the first matching wall-clock time in [from, until).
 func (c *Cron) nextWallTime(from, until time.Time) (wall time.Time, found bool) {
+	// matchingValues holds a bit set for each field, in which bit n is set if the value n matches.
 	has := func(field, value int) bool { return c.matchingValues[field]&(1<<value) != 0 }
 	var dayEnd time.Time // the end of the last checked day; matchesDay is costly, so it runs once per day
 

@@ -151,7 +151,8 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 		return app.Confirm(ctx, "cancel %s, unless it is too late. This cannot be undone", count)
 	}
 
-	now := candidates[0].finding.Now // forwarders and subscribers use the database's clock
+	// finding.Now is the database's time. Forwarders and subscribers compare due times with that clock.
+	now := candidates[0].finding.Now
 	a.due = due(now)
 	if !a.due.After(now) {
 		return app.Confirm(ctx, "make %s due immediately, because %s is not in the future", count, output.Time(a.due))
@@ -161,7 +162,8 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 }
 
 // applyAll changes each message in its own transaction, and prints the results. A message that is too late or not found
-// does not stop the others, but makes the command fail. After an error, run stops and prints the results so far.
+// does not stop the others, but makes the command fail. After an error, applyAll stops and prints the results
+// so far.
 func (a *amendment) applyAll(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
 	result := amendmentsJSON{
 		changedJSON: changedJSON{Asked: len(targets)},

@@ -74,7 +74,7 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
 
-		// If an operator gives up a message that has never failed, its stored error is the placeholder NoError.
+		// If an operator gives up a message that has never failed, its stored error is NeverFailedText.
 		// "failures" displays GivenUp instead, and users copy that text into --group, so translate it back.
 		if f.Group == msgstate.GivenUp {
 			f.Group = msgstate.NeverFailedText
@@ -121,7 +121,7 @@ func newEditedJSON(row inboxstore.EditedRow, withPayload bool) editedJSON {
 		messageJSON: newMessageJSON(row.Envelope, messageParts{metadata: true, payload: withPayload}),
 		Attempts:    row.Attempts,
 		LastError:   row.LastError,
-		EditedAt:    output.JSONTime(row.DiedAt),
+		EditedAt:    output.JSONTime(row.DiedAt), // in an EditedRow, DiedAt is the time of the edit
 		By:          row.By,
 	}
 }
