@@ -177,8 +177,11 @@ func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string)
 		topic = c.failure.Topic
 	}
 
-	// The last argument is the idempotency key. bury does not return the row's number, so findRecord reads it.
-	_, err = r.operator.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, noMetadata, noError, noAttempts, tenant, nil)
+	// The statement bury inserts the dead row into inbox_stored. It does not return the number, so findRecord reads it.
+	var noIdempotencyKey any
+	noPayload := []byte{}
+	_, err = r.operator.db.Exec(ctx, "bury",
+		c.consumer, c.id, topic, noPayload, noMetadata, noError, noAttempts, tenant, noIdempotencyKey)
 	if err != nil {
 		return 0, err
 	}

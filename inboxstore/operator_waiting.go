@@ -175,10 +175,10 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 	}()
 
 	for _, page := range slices.Backward(slices.Collect(slices.Chunk(seqs, MaxPage))) {
-		changed, err := s.giveUpPage(ctx, page)
-		total.Changed += len(changed)
+		consumerOfEachRow, err := s.giveUpPage(ctx, page)
+		total.Changed += len(consumerOfEachRow)
 
-		for _, consumer := range changed {
+		for _, consumer := range consumerOfEachRow {
 			consumers[consumer] = true
 		}
 
@@ -193,14 +193,14 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 // giveUpPage marks messages as dead and returns the consumer of each. It uses one transaction if
 // possible. After a lock timeout or repeated deadlocks, it divides the page, so that a locked message
 // does not affect the others.
-func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
+func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (consumers []string, _ error) {
 	// rest holds the rows that need a transaction each. Those are the rows that giveUpMany could not decide, or the
 	// whole page if it has one row or the dialect lacks the bulk statements. Dividing a page thus ends at single
 	// rows.
 	rest := page
 	if s.retries.transitions.usesBulk(len(page)) {
 		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
-			changed, rest, err = s.retries.transitions.giveUpMany(ctx, page, escape)
+			consumers, rest, err = s.retries.transitions.giveUpMany(ctx, page, escape)
 			return err
 		})
 
@@ -223,27 +223,27 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 			continue // the message is running or locked, or is no longer retrying
 		}
 		if err != nil {
-			return changed, err
+			return consumers, err
 		}
 
-		changed = append(changed, consumer)
+		consumers = append(consumers, consumer)
 	}
 
-	return changed, nil
+	return consumers, nil
 }
 
 // giveUpParts divides a page, and gives up each part separately. It starts with the highest numbers, so that it
 // unblocks no message of the page.
-func (s *sqlOperator) giveUpParts(ctx context.Context, page []int64) (changed []string, _ error) {
+func (s *sqlOperator) giveUpParts(ctx context.Context, page []int64) (consumers []string, _ error) {
 	for _, part := range slices.Backward(dividePage(page)) {
 		more, err := s.giveUpPage(ctx, part)
-		changed = append(changed, more...) // these have committed, even if there is an error
+		consumers = append(consumers, more...) // these have committed, even if there is an error
 		if err != nil {
-			return changed, err
+			return consumers, err
 		}
 	}
 
-	return changed, nil
+	return consumers, nil
 }
 
 // GiveUpAll calls [Store.GiveUp] for one page of the retrying messages that match filter. See

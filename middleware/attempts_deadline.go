@@ -83,8 +83,8 @@ func (e *ackDeadlineTracker) hasAckDeadline() bool {
 	if d.FromInbox || d.Subscription == nil {
 		return false
 	}
-	_, limited := d.Deadline()
-	return limited || d.CancelsAtDeadline
+	_, hasDeadline := d.Deadline()
+	return hasDeadline || d.CancelsAtDeadline
 }
 
 // waitAndRegister waits for this process's earlier delivery of the message, and registers e.timed in its place. It
@@ -148,9 +148,9 @@ func (e *ackDeadlineTracker) unregister() {
 	e.timedDeliveries.unregister(idOnlyKey(e.record.Key), e.timed)
 }
 
-func (e *ackDeadlineTracker) setStoringFailure(failing bool) {
+func (e *ackDeadlineTracker) setStoringFailure(storing bool) {
 	if e.timed != nil {
-		e.timed.storingFailure.Store(failing)
+		e.timed.storingFailure.Store(storing)
 	}
 }
 

@@ -345,7 +345,8 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 	// A processed ID makes the delivery a duplicate. That does not hold if Distinction is set, which means that
 	// different messages can have that ID.
 	if errors.Is(err, delivery.ErrDuplicate) && row.DigestSource == "" {
-		reportDuplicate(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
+		var unknownFirsts *inbox.Firsts
+		reportDuplicate(w.msg, w.metrics, row.Key, unknownFirsts, w.cfg.Logger)
 		w.resetCount(w.record.Key)
 		res.action = ackDuplicate
 		return res, nil
@@ -452,9 +453,9 @@ func (w storeWriter) limitDeadHook(ctx context.Context) context.Context {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
 
-	r := cfg.poolRequest(ctx, w.record.Key.Consumer)
-	r.Urgent = true // the delivery must not wait for its consumer's whole backlog
-	return r
+	request := cfg.poolRequest(ctx, w.record.Key.Consumer)
+	request.Urgent = true // the delivery must not wait for its consumer's whole backlog
+	return request
 }
 
 // writeBehind calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written,
@@ -467,7 +468,7 @@ func (w storeWriter) writeBehind(
 	orderingKey string,
 	queueing delivery.BehindOptions,
 ) (_ identity.Record, stored, hasCopy bool, err error) {
-	d := r.Delivery
+	current := r.Delivery
 
 	// With AckIfStoredUnchanged, Behind acks a delivery if the inbox already stores the same message. A subscriber that orders
 	// by key needs that for its redeliveries.
@@ -475,8 +476,8 @@ func (w storeWriter) writeBehind(
 	// Such a subscriber can also ack a Kafka record ahead of the committed offset. If the service then changes to
 	// watermill-kafka, which Hold.Partitioned identifies, it receives that record again. OnlyAheadOfOffset applies
 	// AckIfStoredUnchanged to just those records.
-	queueing.OnlyAheadOfOffset = !d.AckIfStoredUnchanged && d.Ordering.Partitioned
-	queueing.AckIfStoredUnchanged = d.AckIfStoredUnchanged || queueing.OnlyAheadOfOffset
+	queueing.OnlyAheadOfOffset = !current.AckIfStoredUnchanged && current.Ordering.Partitioned
+	queueing.AckIfStoredUnchanged = current.AckIfStoredUnchanged || queueing.OnlyAheadOfOffset
 
 	withOtherID := func(r identity.Record, idTakenErr error) identity.Record {
 		return w.strategy.RecordAfterIDTaken(ctx, r, idTakenErr)
@@ -484,14 +485,14 @@ func (w storeWriter) writeBehind(
 	r, err = withFreeID(w.strategy.RecordForQueue(ctx, r), withOtherID, func(r identity.Record, _ bool) (err error) {
 		r.Details.OrderingKey = orderingKey
 		r.Details.Queueing = queueing
-		r.Details.PassedOn = r.Details.PassedOn || d.Result().PassedOn
+		r.Details.PassedOn = r.Details.PassedOn || current.Result().PassedOn
 
 		storeCtx := delivery.WithStoreOptions(ctx, r.Details)
-		stored, hasCopy, err = w.retryQueue.Behind(storeCtx, d.ToPostponed(r.Key, r.Topic, r.Details))
+		stored, hasCopy, err = w.retryQueue.Behind(storeCtx, current.ToPostponed(r.Key, r.Topic, r.Details))
 
 		// If an inbox subscriber is delivering the message's row, the broker's copy is normally nacked. If a nack could
 		// discard the copy, ErrIDTaken makes withFreeID store it in a separate row instead.
-		nackMayDiscard := d.NearDeliveryLimit || d.NackDiscards != nil
+		nackMayDiscard := current.NearDeliveryLimit || current.NackDiscards != nil
 		if queueing.AlwaysStore && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
 			return delivery.ErrIDTaken
 		}
@@ -499,7 +500,7 @@ func (w storeWriter) writeBehind(
 	})
 
 	if stored {
-		d.SetOutcome(delivery.Blocked, nil)
+		current.SetOutcome(delivery.Blocked, nil)
 	}
 
 	return r, stored, hasCopy, err

@@ -104,11 +104,11 @@ type dedupKey struct{ kind, scope, value string }
 // dedupKeys returns the deduplication keys of e: its message ID within topic, followed by its
 // idempotency key if it has one.
 func (e *Envelope) dedupKeys(topic string) []dedupKey {
-	ids := []dedupKey{{kind: "id", scope: topic, value: e.Message.UUID}}
+	keys := []dedupKey{{kind: "id", scope: topic, value: e.Message.UUID}}
 	if e.IdempotencyKey != "" {
-		ids = append(ids, dedupKey{kind: "key", scope: e.Tenant, value: e.IdempotencyKey})
+		keys = append(keys, dedupKey{kind: "key", scope: e.Tenant, value: e.IdempotencyKey})
 	}
-	return ids
+	return keys
 }
 
 // compareInsertOrder defines the order in which one Append call inserts its rows. A common order avoids

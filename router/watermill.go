@@ -122,12 +122,12 @@ func addInnerStagesToEmbedded(embedded *message.Router) error {
 // addInnerStagesLate adds the transaction, inbox and outbox middlewares to a handler that was added directly
 // to the embedded Watermill router after startup. Watermill runs later middlewares inside earlier
 // ones, so adding these last keeps the handler's own middlewares outside the transaction.
-func (r *Router) addInnerStagesLate(own *handler) {
-	own.addedLate = true // keeps the middleware of addInnerStagesToEmbedded from adding the stages too
+func (r *Router) addInnerStagesLate(lateHandler *handler) {
+	lateHandler.addedLate = true // keeps the middleware of addInnerStagesToEmbedded from adding the stages too
 
 	// AddMiddleware changes the list of middlewares without a lock, so no other handler may be reading that list. A
 	// handler first subscribes, which increments r.subscribedHandlers. It then reads the list in another goroutine,
-	// which increments r.assembledHandlers. Wait until the counts are equal; own is not counted yet. The wait has a
+	// which increments r.assembledHandlers. Wait until the counts are equal; lateHandler is not counted yet. The wait has a
 	// timeout, because a handler never reads the list if a decorator has rejected its subscription.
 	deadline := time.Now().Add(time.Second)
 	for r.assembledHandlers.Load() < r.subscribedHandlers.Load() {
@@ -138,9 +138,9 @@ func (r *Router) addInnerStagesLate(own *handler) {
 	}
 
 	// Watermill applies the new middleware to every handler that starts from now on, and never removes it. The
-	// middleware therefore recognizes own by its stopped channel, which is unique to that handler. Capturing own
+	// middleware therefore recognizes lateHandler by its stopped channel, which is unique to that handler. Capturing lateHandler
 	// itself would keep the handler from being garbage collected after it stops.
-	stopped := own.stopped
+	stopped := lateHandler.stopped
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		if isClosed(stopped) {
 			return next

@@ -24,18 +24,18 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 		return ""
 	}
 
-	hasAmbient := w.hasAmbient() || (w.gate != nil && w.gate.DryRun.Load())
+	hasAmbientOrDryRun := w.hasAmbient() || (w.gate != nil && w.gate.DryRun.Load())
 
 	// Without an ambient database or an open handler transaction, there is nothing to detect, so avoid reading the
 	// call stack. The gate has a reporter only while a handler has a transaction on the pool.
-	if !hasAmbient && w.gate.Reporter() == nil {
+	if !hasAmbientOrDryRun && w.gate.Reporter() == nil {
 		return ""
 	}
 
 	inUnit, inHandler := introspect.EnclosingUnitOfWork()
 
 	// Do stores the site, so that an ambient database can reject the calls in the separate transaction.
-	if inHandler || (inUnit && hasAmbient) {
+	if inHandler || (inUnit && hasAmbientOrDryRun) {
 		site = introspect.CallSite()
 	}
 	if inHandler {

@@ -66,7 +66,7 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 func (s *virtualStmt) withRealStmt(
 	ctx context.Context,
 	scope Scope,
-	statement Statement,
+	classification Statement,
 	fn func(*sql.Stmt) (Reader, error),
 ) error {
 	c := s.conn
@@ -83,7 +83,7 @@ func (s *virtualStmt) withRealStmt(
 		return err
 	}
 
-	return c.runInScope(ctx, scope, statement, func(q querier) (Reader, error) {
+	return c.runInScope(ctx, scope, classification, func(q querier) (Reader, error) {
 		// A COPY statement of lib/pq holds the rows of one transfer, so it must not enter the session's cache, from
 		// which a later transfer would reuse it.
 		word, _ := cutFirstWord(s.shared.query)

@@ -92,7 +92,7 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 
 	const immediate = false
 	for _, pub := range b.publications {
-		confirmed, err := c.PublishWithDeferredConfirmWithContext(
+		confirmation, err := c.PublishWithDeferredConfirmWithContext(
 			b.ctx, b.exchange, b.routingKey, mandatory, immediate, pub.publishing,
 		)
 		if err != nil {
@@ -101,7 +101,7 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 		}
 
 		c.mu.Lock()
-		pub.confirmation = confirmed
+		pub.confirmation = confirmation
 		c.mu.Unlock()
 	}
 
@@ -192,12 +192,12 @@ func (c *confirmChannel) wasReturned(pub *publication) bool {
 //
 // [confirmChannel.recordClose] therefore counts these messages as unconfirmed. trackAbandonedConfirm also drops the
 // remembered messages that the broker has acked since, so that the list does not grow indefinitely.
-func (c *confirmChannel) trackAbandonedConfirm(confirmed *amqp.DeferredConfirmation) {
+func (c *confirmChannel) trackAbandonedConfirm(confirmation *amqp.DeferredConfirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.abandonedConfirms = slices.DeleteFunc(c.abandonedConfirms, (*amqp.DeferredConfirmation).Acked)
-	c.abandonedConfirms = append(c.abandonedConfirms, confirmed)
+	c.abandonedConfirms = append(c.abandonedConfirms, confirmation)
 }
 
 // recordClose returns the number of messages that were unconfirmed when the channel closed, and the
@@ -217,8 +217,8 @@ func (c *confirmChannel) recordClose() (unconfirmed int, cause error) {
 			}
 		}
 
-		for _, confirmed := range c.abandonedConfirms {
-			if !confirmed.Acked() {
+		for _, confirmation := range c.abandonedConfirms {
+			if !confirmation.Acked() {
 				c.unconfirmedAtClose++
 			}
 		}

@@ -27,7 +27,8 @@ func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 
 		// Watermill's subscriber decorators have just run. If one has replaced the message, this starts a new delivery.
 		// On a retry from the inbox, it can instead undo the changes that they have made a second time.
-		delivery.AfterDecorators(msg, !s.CustomID)
+		uuidIsID := !s.CustomID
+		delivery.AfterDecorators(msg, uuidIsID)
 
 		ctx := msg.Context()
 		delivered := delivery.Capture(msg)

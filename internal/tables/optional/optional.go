@@ -155,7 +155,7 @@ func query[T any](
 		return err
 	}
 
-	inTransaction := func() error {
+	readInTx := func() error {
 		return f.Do(ctx, func(ctx context.Context, tx Tx) error {
 			all = nil // an earlier attempt may have returned some rows
 			return tx.Each(ctx, name, args, collect)
@@ -166,12 +166,12 @@ func query[T any](
 	// caller's transaction needs a savepoint. An unavailable feature must check its tables first.
 	needsSettings := !small && db.HasPlannerSettings()
 	if needsSettings || InTransaction(ctx, f.work) || f.unavailable.Load() {
-		err = inTransaction()
+		err = readInTx()
 	} else {
 		// Read in one round trip, without a transaction. If the driver cannot do that, or the error is retryable,
 		// Fallback repeats the read in a transaction.
 		err = db.EachWithoutTx(ctx, name, args, collect)
-		err = db.RetryInTx(sqlrun.IfRetryable, err, inTransaction)
+		err = db.RetryInTx(sqlrun.IfRetryable, err, readInTx)
 		err = f.recordAvailability(err)
 	}
 	if err != nil {
