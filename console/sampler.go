@@ -63,12 +63,12 @@ type sampler struct {
 }
 
 func newSampler(
-	p cacheIntervals,
+	intervals cacheIntervals,
 	readCounts func(context.Context) ([]messageCounts, error),
 	readFailures func(context.Context) (failureGroups, error),
 ) *sampler {
 	return &sampler{
-		intervals:         p,
+		intervals:         intervals,
 		readCounts:        readCounts,
 		readFailures:      readFailures,
 		activity:          newActivityCache(),
@@ -205,7 +205,8 @@ func (s *sampler) addChartPoints() {
 		// Requests can refresh the counts more often than the timer does, so limit the density of the points. The
 		// minimum gap is shorter than minSampleInterval, so a request's sample that comes slightly early still adds a
 		// point.
-		if n := len(points); n > 0 && s.latest.countsReadAt.Sub(points[n-1].at) < minSampleInterval-minCacheTTL {
+		const minGap = minSampleInterval - minCacheTTL
+		if n := len(points); n > 0 && s.latest.countsReadAt.Sub(points[n-1].at) < minGap {
 			continue
 		}
 

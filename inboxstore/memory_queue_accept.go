@@ -97,9 +97,9 @@ func (q *memoryQueue) appendStored(
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	// An envelope that has no result yet is a duplicate.
 	for i, e := range envelopes {
-		if results[i].Outcome == 0 {
+		isDuplicate := results[i].Outcome == 0 // appendFresh has set the outcome of each new message
+		if isDuplicate {
 			results[i] = duplicateResult(rows[firstOccurrence[i]], e)
 		}
 	}

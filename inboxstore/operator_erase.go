@@ -74,7 +74,8 @@ const erasePageSize = 600
 // Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
 // library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	result, _, err := s.erase(ctx, e, nil)
+	var noSources erasure.Sources
+	result, _, err := s.erase(ctx, e, noSources)
 	if err == nil {
 		erasure.WarnOfRowSecurity(ctx, s.work)
 	}
@@ -132,15 +133,16 @@ type lockedMessage struct {
 func (r *eraser) eraseAll(ctx context.Context) error {
 	// Apart removes the caller's transaction from ctx, unless a second transaction would have to wait for it, as on
 	// SQLite.
-	apart := optional.DetachIfPossible(ctx, r.operator.db.Work())
-	if err := r.eraseOthers(apart); err != nil {
+	work := r.operator.db.Work()
+	detached := optional.DetachIfPossible(ctx, work)
+	if err := r.eraseOthers(detached); err != nil {
 		return err
 	}
 
 	// The caller's own transaction may hold the locks that the separate transactions have waited for. The blocked
 	// messages therefore get a second attempt in it. r.lockedCount restarts at zero, because countResult counts each
 	// message that is still locked once more.
-	callerHasOtherTx := optional.InTransaction(ctx, r.operator.db.Work()) && !optional.InTransaction(apart, r.operator.db.Work())
+	callerHasOtherTx := optional.InTransaction(ctx, work) && !optional.InTransaction(detached, work)
 	if callerHasOtherTx {
 		r.lockedCount = 0
 		for _, m := range r.stayedLocked {
@@ -236,7 +238,7 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 		// The consumer is empty because only c.allConsumers is used, which has the rows of all consumers.
 		// eraseCandidate skips repeated consumers, and those that the erasure does not select.
-		c, err := r.operator.facts.readMessageRows(ctx, tx.cancel, "", id)
+		rows, err := r.operator.facts.readMessageRows(ctx, tx.cancel, "", id)
 		if err != nil {
 			return err
 		}
@@ -247,8 +249,8 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 		}
 
 		consumers = slices.Sorted(maps.Keys(attempts))
-		for _, f := range c.allConsumers {
-			consumers = append(consumers, f.Consumer)
+		for _, row := range rows.allConsumers {
+			consumers = append(consumers, row.Consumer)
 		}
 		return nil
 	}, uow.ReadOnly())
@@ -271,9 +273,10 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 
 // eraseReused erases the "reused-" rows that hold other payloads with the message's ID.
 func (r *eraser) eraseReused(ctx context.Context) error {
+	const noLimit = math.MaxInt32
 	var found []messageRef
 	err := r.operator.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
-		found, err = r.operator.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
+		found, err = r.operator.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, noLimit)
 		return err
 	}, uow.ReadOnly())
 	if err != nil {
@@ -358,7 +361,7 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 func (r *eraser) scan(ctx context.Context, statement string) (selected []messageRef, _ error) {
 	type scanned struct {
 		messageRef
-		seq, selected int64   // selected is not 0 if the row belongs to the tenant
+		seq, ofTenant int64   // ofTenant is not 0 if the row belongs to the tenant
 		metadata      *string // set for an unfinished message without a tenant
 	}
 
@@ -372,7 +375,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 
 		page, err := optional.Query(ctx, r.operator.eraseSQL, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			// scan_stored, which a custom dialect can have instead of scan_messages, lacks the metadata column.
-			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
+			dest := []any{&row.seq, &row.consumer, &row.id, &row.ofTenant}
 			if statement == "scan_messages" {
 				dest = append(dest, &row.metadata)
 			}
@@ -382,7 +385,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 
 		for _, row := range page {
 			last = row
-			if row.selected != 0 || r.sourceOf(row.id) != nil {
+			if row.ofTenant != 0 || r.sourceOf(row.id) != nil {
 				selected = append(selected, row.messageRef)
 			}
 			if row.metadata != nil {
@@ -402,7 +405,8 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 // noteIfUnattributed records an unfinished row without a tenant, if its message may have one.
 func (r *eraser) noteIfUnattributed(queue, id, metadata string) {
 	m := messageRef{consumer: rowformat.Consumer(queue), id: id}
-	if _, origin := rowformat.Parse(queue, id, nil, metadata); mayHaveTenant(origin) && r.isOtherCandidate(m) {
+	_, origin := rowformat.Parse(queue, id, nil, metadata) // the header is in the metadata, so no payload is needed
+	if mayHaveTenant(origin) && r.isOtherCandidate(m) {
 		r.unattributed[m] = true
 	}
 }
@@ -499,7 +503,7 @@ func (r *eraser) eraseMessage(
 	err = retryIfRowsChanged(func() error {
 		return r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
-			c, err := r.operator.facts.readMessageRows(ctx, tx.cancel, m.consumer, m.id)
+			rows, err := r.operator.facts.readMessageRows(ctx, tx.cancel, m.consumer, m.id)
 			if err != nil {
 				return err
 			}
@@ -509,7 +513,7 @@ func (r *eraser) eraseMessage(
 				return err
 			}
 
-			plan, err = r.planWithSources(ctx, tx, c, attempts[m.consumer])
+			plan, err = r.planWithSources(ctx, tx, rows, attempts[m.consumer])
 			if err != nil {
 				return err
 			}
@@ -517,7 +521,7 @@ func (r *eraser) eraseMessage(
 				return nil
 			}
 
-			return r.operator.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, c, plan) })
+			return r.operator.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, rows, plan) })
 		}, eraseTxOption(e))
 	})
 
@@ -559,16 +563,16 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 func (r *eraser) planWithSources(
 	ctx context.Context,
 	tx eraseTx,
-	c *messageRows,
+	rows *messageRows,
 	attempts map[string]int,
 ) (erasePlan, error) {
-	plan := planErasure(r.erasure, c, attempts)
-	source := r.sourceOf(c.id)
+	plan := planErasure(r.erasure, rows, attempts)
+	source := r.sourceOf(rows.id)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it
 		return plan, nil
 	}
 
-	anyTenantPlan := planErasure(inbox.Erasure{}, c, attempts)
+	anyTenantPlan := planErasure(inbox.Erasure{}, rows, attempts)
 	hasTenant := func(tenant string) bool { return tenant != "" }
 	ofOtherTenant := anyTenantPlan.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), hasTenant)
 
@@ -579,7 +583,8 @@ func (r *eraser) planWithSources(
 
 	// A processed message may have left no payload to compare. It is then marked as erased only if its ID alone
 	// identifies the source, because a rebuild would skip an unrelated message with that mark.
-	anyTenantPlan.needsMarkRow = anyTenantPlan.needsMarkRow && !ofOtherTenant && (matches || source.IdentifiesCopy())
+	isCopyOfSource := !ofOtherTenant && (matches || source.IdentifiesCopy())
+	anyTenantPlan.needsMarkRow = anyTenantPlan.needsMarkRow && isCopyOfSource
 	onlyErrorTexts := anyTenantPlan.counts.Messages == 0 // a finished message may have left nothing else
 
 	switch {

@@ -165,9 +165,9 @@ func (r *memoryRow) neverReachedPublisher() bool {
 // markSeenBy returns the row's canceled and erased flags, as the transaction conn sees it. A transaction sees its own
 // uncommitted cancellation, and other transactions do not.
 func (r *memoryRow) markSeenBy(conn uow.Conn) mark {
-	m := r.mark
+	seen := r.mark
 	if r.amendmentLock != nil && r.amendmentLock.conn == conn {
-		m.canceled = slices.ContainsFunc(r.amendmentLock.amendments, func(a *amendment) bool { return a.cancel })
+		seen.canceled = slices.ContainsFunc(r.amendmentLock.amendments, func(a *amendment) bool { return a.cancel })
 	}
-	return m
+	return seen
 }

@@ -34,25 +34,28 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 
 	// Without an explicit consumer, the handler would get the name defaultName, and bare would be its former name.
 	// registerThrottled always sets an explicit consumer, so compare that with the default here.
-	defaultName, bare := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, ""))
+	const noExplicitConsumer = ""
+	defaultName, defaultFormer := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, noExplicitConsumer))
 	hasDefaultName := p.consumer == defaultName
 
 	former := p.formerName
 	if hasDefaultName {
-		former = bare
+		former = defaultFormer
 	}
-	if former == "" || !p.hasInbox || r.store.renames == nil {
+
+	tracksRenames := p.hasInbox && r.store.renames != nil
+	if former == "" || !tracksRenames {
 		return p.formerName, nil
 	}
 
 	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
-	recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
+	renameRecorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
 	if err != nil {
 		return former, err
 	}
-	if recorded {
+	if renameRecorded {
 		return former, nil
 	}
 
@@ -110,11 +113,11 @@ func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 	r.mu.Unlock()
 
 	for _, spec := range specs {
-		target := spec.throttledConsumer()
-		name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(target, spec.cfg.Consumer)))
+		throttledName := spec.throttledConsumer()
+		name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(throttledName, spec.cfg.Consumer)))
 		if name == consumer {
 			found = true
-			throttled = throttled || target != ""
+			throttled = throttled || throttledName != ""
 		}
 	}
 

@@ -143,11 +143,11 @@ func (p *Publisher) produce(pub *publication, deadline time.Time) {
 	// To stop the retries of a single record, pub.cancelRetries cancels the record's own context instead. The client
 	// checks that context only between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
-	stop := context.AfterFunc(pub.msg.Context(), cancel)
+	unlink := context.AfterFunc(pub.msg.Context(), cancel)
 	p.currentSeeds().awaitSelection(ctx)
 
 	err := topic.inFlight.Acquire(ctx, units)
-	stop()
+	unlink()
 	if err != nil {
 		cancel()
 		pub.err = err
@@ -187,8 +187,8 @@ func (p *Publisher) awaitAndRetry(pub *publication) {
 		// A partition that has recently timed out gets only a fraction of the timeout.
 		wait := time.Until(pub.deadline)
 		if pub.topic.isUnresponsive(pub.partition.Load()) {
-			stalledTimeout := p.cfg.Timeout / unresponsiveWaitDivisor
-			wait = min(wait, stalledTimeout-time.Since(began))
+			shortTimeout := p.cfg.Timeout / unresponsiveWaitDivisor
+			wait = min(wait, shortTimeout-time.Since(began))
 		}
 
 		select {

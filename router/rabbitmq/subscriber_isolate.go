@@ -55,7 +55,8 @@ func (c *connection) awaitUndecodableLossCount() int64 {
 //     and, where possible, lowers the prefetch count to 1.
 func (q *subscription) isolateUndecodable(cause error) {
 	s := q.subscriber
-	if q.connection != s.connection {
+	isDedicated := q.connection != s.connection
+	if isDedicated {
 		// Fetch the next messages one at a time. Each lost connection counts as a delivery of every prefetched message,
 		// which could exhaust the queue's delivery limit. The undecodable message was among the prefetched ones, so
 		// q.prefetchCount() single fetches are enough to reach it.

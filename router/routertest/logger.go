@@ -26,14 +26,14 @@ type testLog struct {
 
 // newLogger returns a logger that writes to t until the test's cleanup, and then drops all lines. temporary is true if
 // the harness has created the database.
-func newLogger(t testing.TB, temporary bool) watermill.LoggerAdapter {
+func newLogger(t testing.TB, temporaryDatabase bool) watermill.LoggerAdapter {
 	out := &testLog{t: t}
 	t.Cleanup(func() {
 		out.mu.Lock()
 		defer out.mu.Unlock()
 		out.t = nil
 	})
-	return logger{out: out, temporaryDatabase: temporary}
+	return logger{out: out, temporaryDatabase: temporaryDatabase}
 }
 
 func (l logger) Error(msg string, err error, fields watermill.LogFields) {

@@ -32,18 +32,18 @@ type withoutTransportContext struct {
 	delivery *Delivery
 }
 
-func (m withoutTransportContext) Value(key any) any {
+func (c withoutTransportContext) Value(key any) any {
 	// The delivery's parent is the context in which the message arrived. A value that it lacks was added later, for
 	// example by a middleware, which also runs on a retry. Watermill's router supplies its values to a retry too.
-	inParent := m.delivery.Context.Value(key) != nil
-	if !inParent || IsRouterKey(key) {
-		return m.Context.Value(key)
+	arrivedWithMessage := c.delivery.Context.Value(key) != nil
+	if !arrivedWithMessage || IsRouterKey(key) {
+		return c.Context.Value(key)
 	}
 
 	// The value arrived with the message. A retry has it only if it comes from the context that was passed to
 	// Subscribe.
-	if m.delivery.Subscription == nil {
+	if c.delivery.Subscription == nil {
 		return nil
 	}
-	return m.delivery.Subscription.Value(key)
+	return c.delivery.Subscription.Value(key)
 }

@@ -96,7 +96,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 
 		// A key computed here, before the application's middlewares, is only an estimate. Do not
 		// let it replace a stored key that an earlier delivery computed after them.
-		if !stored.KeyConfirmed && stored.InnerID == "" {
+		computedAfterMiddlewares := stored.KeyConfirmed || stored.InnerID != ""
+		if !computedAfterMiddlewares {
 			const firstPart = true // no middleware has split the message yet
 			estimate := retryKey(stored, entry, entry, keyFuncReturned, firstPart)
 			r.Key.Tenant = estimate.Tenant
@@ -243,7 +244,8 @@ func (r Record) MessageKey() inbox.Key {
 	// Replace the row's ID with the message's own ID, if that is known. A split message has no single ID. An
 	// unconfirmed ID is used only if nothing suggests that the middlewares will change it.
 	expectsSameID := details.InnerID == "" && !r.Changes.AllIDsChanged()
-	if details.Parts == "" && (details.KeyConfirmed || expectsSameID) {
+	isSplit := details.Parts != ""
+	if !isSplit && (details.KeyConfirmed || expectsSameID) {
 		key.MessageID = MessageIDOfRow(key.MessageID, details.Origin)
 	}
 
