@@ -14,7 +14,8 @@ import (
 // heartbeats, from which the overview learns which consumers have a live process. The same query returns the
 // overruns, the messages that are still running after HandleTimeout.
 
-// routersView holds the heartbeats of the routers, newest first.
+// routersView holds the heartbeats of the routers, newest first. The summary reads Missing, Unread and
+// lacksReportTables to tell the operator what it could not check.
 type routersView struct {
 	heartbeats        []activity.Heartbeat
 	overruns          overrunsView
@@ -52,16 +53,17 @@ func (v routersView) purgeLag() (lag time.Duration) {
 	return lag
 }
 
-// routersCache holds the last result of readRouters, which also creates heartbeats and overruns on its first call. A
-// result expires after minCacheTTL, or after cacheIntervals.detailsTTL if the table of heartbeats was missing.
+// routersCache holds the last result of readRouters. The fields heartbeats and overruns query their tables, and are set
+// by the first call of readRouters. A result expires after minCacheTTL, or after cacheIntervals.detailsTTL if the table
+// of heartbeats was missing.
 type routersCache struct {
-	semaphore  chan struct{} // a semaphore that guards the other fields
+	semaphore  chan struct{} // guards the other fields; unlike a mutex, it lets a canceled request stop waiting
 	heartbeats *activity.HeartbeatTable
 	view       routersView
 	expires    time.Time
 
 	overruns          *activity.Overruns // nil without an inbox
-	overrunsMissingAt time.Time          // when that table was last unavailable
+	overrunsMissingAt time.Time          // when the table of overruns was last unavailable
 }
 
 // readRouters returns the heartbeats and the overruns from the cache, which it refreshes if that has expired.

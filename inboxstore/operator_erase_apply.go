@@ -19,9 +19,9 @@ import (
 // c was read, and the caller then starts again.
 func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancels || plan.deletesFailureCount || plan.needsMarkRow {
-		// The upsert creates or locks the failure count before it is deleted. Deleting alone would lock
-		// nothing if there is no count. A handler that fails now must wait for this transaction, then sees the
-		// erasure, and does not store an error text that may contain the erased data.
+		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
+		// which may contain the erased data. A delete would lock nothing if there is no count, so an upsert first
+		// creates or locks that row. The handler's write then waits for this transaction, and sees the erasure.
 		const (
 			noTopic     = ""
 			noError     = ""
@@ -51,6 +51,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		r.operator.queue.wakeAfterCommit(ctx, c.consumer)
 
 		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
+		// Only these rows still need to be erased.
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.isOriginal })
 		rows = append(rows, &fact{state: storedProcessed, Finding: inbox.Finding{Seq: seq}})
 	}
@@ -68,19 +69,21 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		}
 	}
 
+	// Delete the message's history of attempts. If e names a tenant, the entries of other tenants remain.
 	_, err := tx.erase.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
 	return err
 }
 
-// eraseRow removes the content of a finished row and marks it as erased. It deletes any other row.
+// eraseRow removes the content of a processed row and marks it as erased. A row in any other state is deleted.
 func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	if row.state != storedProcessed { // a dead or retrying copy that another delivery has superseded
 		_, err := r.operator.db.Exec(ctx, stmtDeleteStoredRow, row.queue, row.MessageID)
 		return err
 	}
 
-	// The statement erase replaces the last error with editor, so nil clears it. The original of an edited message
-	// must retain its first line, which names the editor, because that line identifies the row as an original.
+	// The statement erase clears the payload, metadata, content type, source and ordering key. It replaces the last
+	// error with editor, so nil clears that too. The original of an edited message must retain the error's first line,
+	// which names the editor, because that line identifies the row as an original.
 	var editor any
 	if row.isOriginal {
 		editor = rowformat.EditorLine(row.By)
@@ -106,8 +109,8 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
 
-			// A dead message has freed its idempotency key, so that a corrected message can use it. A key is also
-			// scoped by its tenant, so it is not reserved under a tenant that the row did not have.
+			// A dead message has freed its idempotency key, so that a corrected message can use it. An idempotency
+			// key is also scoped by its tenant, so it is not reserved under a tenant that the row did not have.
 			if row.state == storedDead || row.Tenant != key.Tenant {
 				key.IdempotencyKey = ""
 			}
@@ -137,7 +140,7 @@ func (r *eraser) reserveErasedKey(ctx context.Context, tx eraseTx, c *messageRow
 		return err
 	}
 
-	if state != inboxInserted && key.IdempotencyKey != "" { // another message has the key
+	if state != inboxInserted && key.IdempotencyKey != "" { // another message may have the idempotency key
 		key.IdempotencyKey = ""
 		state, _, err = r.operator.dedup.insertInboxRow(ctx, key)
 		if err != nil {
@@ -149,8 +152,8 @@ func (r *eraser) reserveErasedKey(ctx context.Context, tx eraseTx, c *messageRow
 		return errRowsChanged
 	}
 
-	// The update dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
-	// markCanceled does the same for the row with the message's own ID.
+	// The new inbox row is already processed, so the update changes only its time. With that time, the row also counts
+	// for a renamed consumer; see inboxRowTime. markCanceled does the same for the row with the message's own ID.
 	if state == inboxInserted && key.MessageID != c.id {
 		at := c.inboxRowTime().UnixMicro()
 		_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at)

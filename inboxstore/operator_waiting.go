@@ -82,6 +82,8 @@ const blockedErrorText = msgstate.NeverFailedText
 // listWaiting returns one page of retrying messages, with their payloads if payload is set. The caller must have
 // set the filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
+	// The statement selects the pending and running rows of inbox_stored that are in a retry queue or have an error
+	// text. It omits the messages that another delivery has processed.
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	found, err = sqlrun.AllInNewTx(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
 	return found, wrap("list retrying messages", err)
@@ -133,6 +135,8 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 // retryNow makes the rows due, and wakes their consumers' subscribers in all processes. It skips the rows that stay
 // locked.
 func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, error) {
+	// The statement sets the due time to now for each pending row that has an error and is not due yet. It returns the
+	// queue name of each changed row, which for a retry queue differs from the consumer's name.
 	changed, queues, err := s.changeInPages(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		return queryConsumers(ctx, s.db, s.sql.retryNow, seqList(page...))
 	})
@@ -163,9 +167,9 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.giveUpRows(ctx, seqs...)
 }
 
-// giveUpRows implements [Store.GiveUp]. Giving up a message unblocks the next one with its ordering key, which could
-// then start before its own page is given up. giveUpRows therefore starts with the last page, and wakes the
-// subscribers only at the end.
+// giveUpRows implements [Store.GiveUp], in pages of at most MaxPage rows. Marking a message as dead unblocks the next
+// message with its ordering key. If that message were in a later page, it could start before it is marked too.
+// giveUpRows therefore starts with the last page, and wakes the subscribers only at the end.
 func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}

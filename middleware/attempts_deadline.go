@@ -39,8 +39,8 @@ type timedDeliveries struct {
 }
 
 // register stores d under key and returns nil. If another delivery is registered there, register changes nothing and
-// returns that delivery. The exception is replace, which d overwrites: the caller has already waited for it, or need
-// not wait for it.
+// returns that delivery. The exception is the delivery replace, which d overwrites. It is nil, or a delivery for which
+// the caller no longer needs to wait.
 func (s *timedDeliveries) register(key inbox.Key, d, replace *timedDelivery) *timedDelivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +57,7 @@ func (s *timedDeliveries) register(key inbox.Key, d, replace *timedDelivery) *ti
 	return nil
 }
 
-// unregister unregisters d, unless a later delivery has replaced it, and wakes the deliveries that wait for d.
+// unregister removes d, unless a later delivery has replaced it, and wakes the deliveries that wait for d.
 func (s *timedDeliveries) unregister(key inbox.Key, d *timedDelivery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,8 +108,8 @@ func (e *ackDeadlineTracker) waitAndRegister(holdUntil time.Time) bool {
 	}
 }
 
-// awaitEarlierDelivery waits for one earlier delivery to end, or for the limit below. It returns false if this delivery
-// is interrupted. Otherwise it notes in e.timed whether the earlier delivery has missed its deadline.
+// awaitEarlierDelivery waits a limited time for one earlier delivery to end. It returns false if this delivery is
+// interrupted. Otherwise it notes in e.timed whether the earlier delivery has missed its deadline.
 func (e *ackDeadlineTracker) awaitEarlierDelivery(earlier *timedDelivery, holdUntil time.Time) bool {
 	// This wait is limited, so that a handler that never returns does not block its message. It takes at most half of
 	// this delivery's remaining time, which leaves the other half for the handler.
@@ -137,17 +137,19 @@ func (e *ackDeadlineTracker) awaitEarlierDelivery(earlier *timedDelivery, holdUn
 	default:
 	}
 
-	// [ackDeadlineTracker.matchOverdue] needs this fact to recognize the delivery as a repetition of the expired
-	// delivery.
+	// With this flag, [ackDeadlineTracker.matchOverdue] treats this delivery as a redelivery of the expired one, even if
+	// another redelivery has been acked in the meantime.
 	e.timed.waitedForOverdue = e.timed.waitedForOverdue || earlier.delivery.MissedAckDeadline()
 	return true
 }
 
-// unregister unregisters the delivery that waitAndRegister has registered, and wakes the redeliveries that wait for it.
+// unregister removes the delivery that waitAndRegister has registered, and wakes the redeliveries that wait for it.
 func (e *ackDeadlineTracker) unregister() {
 	e.timedDeliveries.unregister(idOnlyKey(e.record.Key), e.timed)
 }
 
+// setStoringFailure records whether this delivery is storing its failure. If it is, a redelivery in
+// awaitEarlierDelivery waits for it without a time limit.
 func (e *ackDeadlineTracker) setStoringFailure(storing bool) {
 	if e.timed != nil {
 		e.timed.storingFailure.Store(storing)

@@ -17,7 +17,8 @@ import (
 
 // An advance count is the failure that CountBeforeStart records before the handler runs. A copy is a broker's delivery
 // of a message that the retry queue already stores. The failure of a copy is not counted, because the stored message
-// has its own schedule.
+// has its own schedule. The delivered ID is the one in w.record, with which the message has arrived. The message's row
+// can have another ID.
 //
 // Options that the store's exported methods have no argument for travel in the context, as [delivery.Details].
 
@@ -72,8 +73,9 @@ func (w storeWriter) storeFailure(r identity.Record, f failure) (writtenFailure,
 	return res, nil
 }
 
-// countFailure records the failure, and returns the decision for the resulting count. If the retry queue does not take
-// the message, the failure is only counted, and the message stays in its source.
+// countFailure records the failure, and returns the decision for the resulting count. If the write to the retry queue
+// fails or is unsupported, countFailure drops that error, which postpone logs where necessary. The failure is then only
+// counted, and the message stays in its source.
 func (w storeWriter) countFailure(r identity.Record, f failure) (writtenFailure, error) {
 	d := decide(w.policy, f)
 	if d.useRetryQueue {
@@ -114,6 +116,7 @@ func (w storeWriter) countFailure(r identity.Record, f failure) (writtenFailure,
 }
 
 // postpone counts the failure, and stores the message in the retry queue if the action for that count is retryLater.
+// It then also resets the count of the delivered ID, and reports the retry to the log and to package routertest.
 func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure, err error) {
 	if w.retryQueue == nil {
 		return writtenFailure{failure: f, record: r}, errors.ErrUnsupported
@@ -199,15 +202,17 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 	}
 
 	// Concurrent deliveries of the message can have added their own advance counts since this delivery was counted.
-	// Number limits the count that the store returns to this delivery's advance count, so that those do not use up its
-	// attempts.
+	// MaxReturnedCount keeps the store from returning more than this delivery's advance count, so that the other
+	// deliveries do not use up its attempts.
 	if f.alreadyCounted {
 		r.Details.MaxReturnedCount = f.advanceCount
 	}
 
-	// Grace and Earliest make the store leave the count unchanged if this failure comes too soon after the first one.
-	// Only the store knows when that first failure occurred.
+	// Uncounted makes Postpone leave both the count and the history of attempts unchanged.
 	r.Details.Uncounted = d.count != countAttempt
+
+	// Grace and MinTotalBackoff make the store leave the count unchanged if this failure comes too soon after the first
+	// one. Only the store knows when that first failure occurred.
 	if d.uncountedInGrace {
 		r.Details.Grace = w.policy.gracePeriod
 	}
@@ -317,11 +322,12 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 		res.cause = res.doubt.Explain(res.cause)
 	}
 
-	// The hook may call Attempt, which cannot read the count, because Bury deletes it. resetNumber caches the number
-	// for it.
+	// The hook may call Attempt, which cannot read the failure count from the store, because Bury deletes that count.
+	// resetNumber caches the number that Attempt returns.
 	w.attempt.resetNumber(res.attempts)
 
-	// The strategy names the dead row, and can find that the message may already be processed.
+	// w.strategy.Bury chooses the ID and key of the dead row, and passes them to writeRow. If it finds that the message
+	// may already be processed, the dead hook must not compensate for it, so writeRow decides about the hook again.
 	var row identity.Record
 	writeRow := func(named identity.Record, maybeProcessed bool) error {
 		row = named
@@ -342,7 +348,7 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 		return w.strategy.Bury(r, hasHook, writeRow)
 	})
 
-	// A processed ID makes the delivery a duplicate. That does not hold if Distinction is set, which means that
+	// A processed ID makes the delivery a duplicate. That does not hold if DigestSource is set, which means that
 	// different messages can have that ID.
 	if errors.Is(err, delivery.ErrDuplicate) && row.DigestSource == "" {
 		var unknownFirsts *inbox.Firsts
@@ -409,7 +415,8 @@ func (w storeWriter) assignStorableID(res writtenFailure) writtenFailure {
 		r.Details.UUID = ""
 	}
 
-	// If the dead hook fails, retryDeadHook must count that failure under the key that is chosen here.
+	// If the dead hook fails, retryDeadHook must count that failure under the key that is chosen here. With
+	// alreadyCounted, the store would not increase the count.
 	res.alreadyCounted = false
 	if !undecoded && identity.ValidID(r.Key.MessageID) { // only another part of the key is invalid
 		return res
@@ -425,10 +432,11 @@ func (w storeWriter) assignStorableID(res writtenFailure) writtenFailure {
 		r.Key.MessageID = r.BeforeMiddlewares.UUID
 	}
 
+	res.record = r.WithGeneratedID()
+	res.hasRandomID = r.Key.MessageID == "" // retryDeadHook then deletes a count that no redelivery would find
+
 	// If the dead hook fails, the message waits in the retry queue. Invalid then tells its next delivery to retry only
 	// the hook, and with which error.
-	res.record = r.WithGeneratedID()
-	res.hasRandomID = r.Key.MessageID == ""
 	res.record.Details.Invalid = inbox.Clean(res.cause.Error(), shortErrorLength)
 	return res
 }
@@ -470,11 +478,11 @@ func (w storeWriter) writeBehind(
 ) (_ identity.Record, stored, hasCopy bool, err error) {
 	current := r.Delivery
 
-	// With AckIfStoredUnchanged, Behind acks a delivery if the inbox already stores the same message. A subscriber that orders
-	// by key needs that for its redeliveries.
+	// With AckIfStoredUnchanged, the delivery is acked if the inbox already stores the same message. A subscriber that
+	// orders by key needs that for its redeliveries, because later messages with the key may have run since.
 	//
 	// Such a subscriber can also ack a Kafka record ahead of the committed offset. If the service then changes to
-	// watermill-kafka, which Hold.Partitioned identifies, it receives that record again. OnlyAheadOfOffset applies
+	// watermill-kafka, which Ordering.Partitioned identifies, it receives that record again. OnlyAheadOfOffset applies
 	// AckIfStoredUnchanged to just those records.
 	queueing.OnlyAheadOfOffset = !current.AckIfStoredUnchanged && current.Ordering.Partitioned
 	queueing.AckIfStoredUnchanged = current.AckIfStoredUnchanged || queueing.OnlyAheadOfOffset
@@ -545,6 +553,7 @@ func (w storeWriter) revertAdvanceCount() {
 	})
 }
 
+// resetCount deletes the failure count of key.
 func (w storeWriter) resetCount(key inbox.Key) {
 	w.writeOrLog("forget", func(ctx context.Context) error {
 		return w.store.Forget(ctx, key.Consumer, key.MessageID)
@@ -576,7 +585,8 @@ func (w storeWriter) writeOrLog(operation string, write func(context.Context) er
 	w.logWriteFailure(err, operation, w.record.Key)
 }
 
-// reportDead counts a dead message in the metrics, and logs it with advice that depends on whether its hook has run.
+// reportDead counts a dead message in the metrics, and logs it. If a dead hook is set, the line gets further advice,
+// which depends on whether a doubt has skipped the hook.
 func (w storeWriter) reportDead(row identity.Record, res writtenFailure) {
 	w.metrics.Dead.Add(context.WithoutCancel(w.ctx), 1, row.Key.Consumer)
 

@@ -16,7 +16,8 @@ import (
 // not tell a middleware or decorator which handler it is applied to, so each has to discover that.
 
 // installInWatermill installs the subscriber and publisher decorators, and the outer stages: the middlewares
-// that run outside the application's middlewares, such as telemetry and retries.
+// that run outside the application's middlewares, such as telemetry and retries. It also adds a plugin that fails
+// startup if the application bypasses [Router.Run].
 //
 // The inner stages (transaction, inbox and outbox) run inside the application's middlewares and are
 // installed elsewhere. AddHandler and similar methods wrap the handler's function in them. For
@@ -127,8 +128,8 @@ func (r *Router) addInnerStagesLate(lateHandler *handler) {
 
 	// AddMiddleware changes the list of middlewares without a lock, so no other handler may be reading that list. A
 	// handler first subscribes, which increments r.subscribedHandlers. It then reads the list in another goroutine,
-	// which increments r.assembledHandlers. Wait until the counts are equal; lateHandler is not counted yet. The wait has a
-	// timeout, because a handler never reads the list if a decorator has rejected its subscription.
+	// which increments r.assembledHandlers. Wait until the counts are equal; lateHandler is not counted yet. The wait
+	// has a timeout, because a handler never reads the list if a decorator has rejected its subscription.
 	deadline := time.Now().Add(time.Second)
 	for r.assembledHandlers.Load() < r.subscribedHandlers.Load() {
 		if time.Now().After(deadline) {
@@ -138,8 +139,8 @@ func (r *Router) addInnerStagesLate(lateHandler *handler) {
 	}
 
 	// Watermill applies the new middleware to every handler that starts from now on, and never removes it. The
-	// middleware therefore recognizes lateHandler by its stopped channel, which is unique to that handler. Capturing lateHandler
-	// itself would keep the handler from being garbage collected after it stops.
+	// middleware therefore recognizes lateHandler by its stopped channel, which is unique to that handler. Capturing
+	// lateHandler itself would keep it from being garbage collected after it stops.
 	stopped := lateHandler.stopped
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		if isClosed(stopped) {

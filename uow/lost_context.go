@@ -15,7 +15,7 @@ import (
 
 // detectLostContext returns the current call site if the caller is inside a unit of work, but ctx does not
 // come from it. Otherwise it returns "". In a handler, it also logs that site. Outside a handler, it
-// detects the loss only if the pool has an ambient database.
+// detects the loss only if the pool has an ambient database, including one for a dry run.
 func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 	if _, beginsHandler := ctx.(*connpool.Request); beginsHandler { // this call begins a handler's own transaction
 		return ""
@@ -34,7 +34,8 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 
 	inUnit, inHandler := introspect.EnclosingUnitOfWork()
 
-	// Do stores the site, so that an ambient database can reject the calls in the separate transaction.
+	// If Do has lost its context, it begins a separate transaction. Do stores the site in that transaction, so that an
+	// ambient database can reject the calls in it.
 	if inHandler || (inUnit && hasAmbientOrDryRun) {
 		site = introspect.CallSite()
 	}
@@ -48,12 +49,12 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 // lostContextLogger returns the logger for lost contexts. It reaches the router's logger through the pool's gate.
 func (w *UnitOfWork) lostContextLogger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
-// runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. introspect.EnclosingUnitOfWork looks for that
-// frame on the call stack, to recognize a call that has lost its context.
+// runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. That adds the stack frame by which
+// detectLostContext recognizes a call inside a unit of work.
 //
 // runCallback fails if an ambient database has rejected a call of fn, even if fn has ignored that error. The rejected
 // call may have no context that leads to t, so package ambient records the rejection for the goroutine.
-// ambient.RejectionCount counts those records, which tells new ones from earlier ones.
+// The records are numbered, so rejectionsBefore excludes those from before the call of fn.
 func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (err error) {
 	rejectionsBefore := ambient.RejectionCount()
 	returned := false

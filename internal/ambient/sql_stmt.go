@@ -11,10 +11,11 @@ import (
 	"sync/atomic"
 )
 
-// virtualStmt is a prepared statement of a virtual connection. The real statement depends on where each call runs:
+// virtualStmt is a prepared statement of a [virtualConn]. It passes each call to a real statement, a *sql.Stmt of the
+// application's pool. Which one depends on where the call runs:
 //
 //   - On the pool, it is the pool's statement in the field shared, which all virtual connections use.
-//   - In a unit of work, it is cached in the session of that transaction.
+//   - In a unit of work, it is cached in that transaction's [Session].
 //   - On a pinned connection, which is a real connection that conn has reserved, it is the field bound. The same
 //     applies in a transaction on that connection.
 type virtualStmt struct {
@@ -41,9 +42,9 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 		c.warnOfSQLConn(ctx, scope)
 	}
 
-	// If the checkout continues after this call, the caller may hold a *sql.Conn, whose statements must stay in one
-	// database session. The flag makes withRealStmt use a pinned connection from then on. It is deferred, so that this
-	// call can still prepare the pool's shared statement.
+	// A checkout lasts until database/sql returns c to its pool. If the checkout continues after this call, the caller
+	// may hold a *sql.Conn, whose statements must stay in one database session. hasPrepared makes withRealStmt use a
+	// pinned connection from then on. It is set last, so that this call can still prepare the pool's shared statement.
 	defer func() { c.hasPrepared = true }()
 
 	// A dry run (uow.DryRun) rejects nothing, and runs every call on the pool.
@@ -62,7 +63,8 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 	return s, nil
 }
 
-// withRealStmt calls fn with the real statement; see the cases at the declaration of the type.
+// withRealStmt calls fn with the real statement for scope, which it prepares if necessary; see [virtualStmt]. fn
+// returns the rows that it leaves open, or nil.
 func (s *virtualStmt) withRealStmt(
 	ctx context.Context,
 	scope Scope,
@@ -95,7 +97,8 @@ func (s *virtualStmt) withRealStmt(
 	})
 }
 
-// withBoundStmt calls fn with a statement that belongs to s, and prepares it on q at the first call.
+// withBoundStmt calls fn with s.bound. The first call prepares that statement on q, and registers s with its connection
+// for closeBoundStmts.
 func (s *virtualStmt) withBoundStmt(
 	ctx context.Context,
 	q querier,
@@ -207,7 +210,7 @@ func (*virtualStmt) Query([]driver.Value) (driver.Rows, error)  { return nil, er
 // NumInput leaves the check to the real statement.
 func (*virtualStmt) NumInput() int { return -1 }
 
-// Close closes the real statement that belongs to s, and gives up its use of the pool's statement. A statement in a
+// Close closes s.bound, and gives up its use of the pool's statement. A statement in a
 // session's cache stays open until its transaction ends.
 func (s *virtualStmt) Close() error {
 	defer s.conn.connector.poolStatements.release(s.shared)
@@ -215,7 +218,8 @@ func (s *virtualStmt) Close() error {
 	return s.closeBound()
 }
 
-// closeBound closes the real statement that belongs to s, if any. In a unit of work, that needs the connection lock.
+// closeBound closes and clears s.bound, if it is set. In a unit of work, other callers share the connection, so
+// scope.Use locks it.
 func (s *virtualStmt) closeBound() error {
 	bound := s.bound
 	scope := s.conn.savepointScope
@@ -294,6 +298,7 @@ func (s *poolStatement) getOrPrepare(ctx context.Context, db *connector) (*sql.S
 		return prepared, nil
 	}
 
+	// Preparing takes a real connection, so the number of concurrent calls is limited.
 	slot, err := db.limit.prepares.acquire(ctx)
 	if err != nil {
 		return nil, err

@@ -9,9 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 )
 
-// Request is a context that marks a handler transaction. Pass it directly to uow.UnitOfWork.Do or
-// Join. Contexts derived from it do not mark a transaction, so the limit does not apply to the
-// transactions that a handler begins itself.
+// Request is a context that marks a handler transaction. The pool's [Gate] limits how many such transactions are open,
+// so that some connections stay free for other queries. Each open transaction holds one slot of that limit.
+//
+// Pass a Request directly to uow.UnitOfWork.Do or Join. Contexts derived from it do not mark a transaction, so the
+// limit does not apply to the transactions that a handler begins itself.
 //
 // A Request can be used for consecutive transactions on one pool.
 type Request struct {
@@ -40,7 +42,7 @@ type Request struct {
 	queueEntry, nestedEntry *list.Element // its entries in the consumer's queue and in Gate.waitingNested, while it waits
 	arrival                 int64         // orders the waiting requests
 	beganAt                 time.Time     // zero until the transaction has a connection
-	poolWaitsAtBegin        int64         // Stats.Waits at that time, or waitsUnread
+	poolWaitsAtBegin        int64         // the pool's Stats.Waits at beganAt, or waitsUnread
 }
 
 // Reporter logs the problems of a handler transaction.

@@ -20,8 +20,8 @@ import (
 type confirmChannel struct {
 	*amqp.Channel
 	socket       *socket
-	maxFrameSize int // the connection's maximum frame size in bytes; 0 means no limit
-	closeReason  chan *amqp.Error
+	maxFrameSize int              // the connection's maximum frame size in bytes; 0 means no limit
+	closeReason  chan *amqp.Error // buffers the driver's reason until recordClose reads it
 	// returnsBarrier synchronizes with the readReturns goroutine. The broker returns an unroutable
 	// message before it confirms that message. After a confirmation, a receive from returnsBarrier
 	// guarantees that any such return has been recorded. returnsBarrier is closed when the AMQP
@@ -32,7 +32,7 @@ type confirmChannel struct {
 	inFlight           map[returnKey]*publication
 	inFlightShrank     *sync.Cond
 	abandonedConfirms  []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
-	closeCause         error
+	closeCause         error                        // with unconfirmedAtClose, the result of the first call of recordClose
 	unconfirmedAtClose int
 
 	// If the broker closes the channel, [connection.closeIfCredentialsChanged] checks for new credentials. It
@@ -111,7 +111,7 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 // addInFlight adds a batch's messages to c.inFlight until the batch finishes. A message conflicts if one
 // with the same ID, exchange and routing key is already there. If the first message conflicts,
 // addInFlight waits. If a later message conflicts, it truncates the batch before that message and
-// returns the number of messages removed.
+// returns the number of messages left for the next batch. b must have at least one publication.
 func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,6 +211,8 @@ func (c *confirmChannel) recordClose() (unconfirmed int, cause error) {
 	// The first caller records the result for all, because the driver reports the reason only once.
 	if c.closeCause == nil {
 		c.closeCause = receiveCloseReason(c.closeReason)
+
+		// A nil confirmation counts too, because publish sets that field only after it has sent the message.
 		for _, pub := range c.inFlight {
 			if pub.confirmation == nil || !pub.confirmation.Acked() {
 				c.unconfirmedAtClose++

@@ -18,7 +18,7 @@ type Code struct {
 	SQLite   int    // the primary result code, such as 5 for every variant of SQLITE_BUSY
 
 	SQLiteError error // the driver's own error in the chain, from which SQLite was read
-	Unreadable  error // set if the MySQL driver's error type has changed
+	Unreadable  error // set if the MySQL driver's error type has changed; the router reports that at startup
 }
 
 // CodeOf returns the code in failure or in an error that it wraps, whichever driver has reported it.
@@ -63,7 +63,8 @@ func sqliteCode(failure error) (code int, cause error) {
 		return engine.Code() & primary, engine
 	}
 
-	// The errors of the other drivers are recognized by their package.
+	// The errors of the drivers mattn/go-sqlite3 and ncruces/go-sqlite3 are recognized by their package. The callback
+	// sets code and cause, and ends the search at the first error that has a code.
 	AnyInChain(failure, func(err error) bool {
 		switch t := TypeOf(err); {
 		case driverDeclaring(t) == mattn && t.Name == "Error":
@@ -72,7 +73,7 @@ func sqliteCode(failure error) (code int, cause error) {
 
 		case driverDeclaring(t) == ncruces:
 			v := reflect.ValueOf(err)
-			if !v.CanUint() { // an *Error instead of a bare code
+			if !v.CanUint() { // ncruces returns either an unsigned code, or an *Error with a method Code
 				v = callGetter(v.MethodByName("Code"))
 			}
 			if v.CanUint() {
@@ -122,7 +123,7 @@ func mysqlNumber(failure error) (number uint64, err error) {
 	t := TypeOf(failure)
 	var field reflect.Value
 	if t.Name == "MySQLError" { // in any package, because forks of the driver have arbitrary import paths
-		field, _ = newFieldReader(failure).lookup("Number")
+		field, _ = newFieldReader(failure).lookup("Number") // a missing field yields the zero Value
 	}
 
 	if field.CanUint() && field.Uint() != 0 {
@@ -133,7 +134,7 @@ func mysqlNumber(failure error) (number uint64, err error) {
 	// another of its error types.
 	if !field.CanUint() && driverDeclaring(t) == mysql {
 		if match := mysqlErrorText.FindStringSubmatch(failure.Error()); match != nil {
-			number, _ = strconv.ParseUint(match[1], 10, 64)
+			number, _ = strconv.ParseUint(match[1], 10, 64) // cannot fail for at most five digits
 		}
 
 		// A number in the text, or the name MySQLError, shows that the driver has changed.

@@ -37,7 +37,8 @@ import (
 // about a consumer. The "delivery header" is a metadata entry that the library adds to a stored message. A
 // "stripped" row is what remains of a canceled or erased message without its content. A "reused-" row holds a
 // payload that arrived with the ID of another message. An "intake" is a handler that stores a broker's messages for
-// a throttled consumer.
+// a throttled consumer. The "delivered ID" is the ID with which a message arrived, and its "parts" are the messages
+// into which a middleware has split it.
 
 // RetrySuffix is appended to the consumer column of rows in a retry queue. A retry queue holds
 // messages from a broker that are retrying, blocked by an earlier message, or being replayed.

@@ -39,6 +39,7 @@ func Read(rows sqlrows.Rows) (f Finding, err error) {
 			return err
 		}
 
+		// A hidden schema version looks like missing migrations. With OnVersion, callers report the policy instead.
 		f.OnVersion = f.OnVersion || holdsVersion
 		tables = append(tables, table)
 		statements = append(statements, "ALTER TABLE "+table+" DISABLE ROW LEVEL SECURITY;")

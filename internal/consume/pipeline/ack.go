@@ -16,8 +16,9 @@ import (
 // After a failure, ackOrNack can also run the stages again instead of nacking; see [RerunPolicy].
 func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		// Reserve the stack in one step, which is cheaper than letting it double repeatedly. In a shared transaction,
-		// the handler runs in another goroutine, so this one needs less, unless it runs the application's middlewares.
+		// Grow this goroutine's stack in one step, which is cheaper than letting it double repeatedly. In a shared
+		// transaction, the handler runs in another goroutine. This goroutine then needs a smaller stack, unless it runs
+		// the application's middlewares.
 		const clearReserve = false
 		if s.Shared != nil && s.Application.HasNoMiddlewares {
 			growStack[sharedTxStackReserve](clearReserve)
@@ -25,8 +26,9 @@ func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 			growStack[handlerStackReserve](clearReserve)
 		}
 
-		// Watermill's subscriber decorators have just run. If one has replaced the message, this starts a new delivery.
-		// On a retry from the inbox, it can instead undo the changes that they have made a second time.
+		// Watermill's subscriber decorators have just run. If one has replaced the message, AfterDecorators starts a new
+		// delivery. A retry from the inbox may have been stored with the decorators' changes, which they have now
+		// applied twice. AfterDecorators then restores the stored version.
 		uuidIsID := !s.CustomID
 		delivery.AfterDecorators(msg, uuidIsID)
 

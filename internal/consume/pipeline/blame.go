@@ -16,11 +16,13 @@ import (
 // and only the library's stages may report one. But the application can get the same errors from its own calls, for
 // example inbox.ErrInFlight from Erase. If those did not count, the message could be retried indefinitely.
 //
-// Two wrappers keep the cases apart. To "blame" an error marks it as the application's, so that it counts. To "excuse"
-// an error marks it as the library's, so that it is not blamed after it has passed through the application's code.
+// Two wrappers keep the cases apart. CountAsAttempt marks an error as the application's, so that it counts.
+// MarkAsLibraryError marks an error as the library's, so that it stays transient after it has passed through the
+// application's middlewares.
 
-// CountAsAttempt makes err count as an attempt, even if it resembles a transient error of the library's stages, a failure of the
-// unit of work's own transaction, or a shutdown. Any other error already counts, and is returned unchanged.
+// CountAsAttempt makes err count as an attempt, even if it resembles a transient error of the library's stages, a
+// failure of the unit of work's own transaction, or a shutdown. Any other error already counts, and is returned
+// unchanged.
 func CountAsAttempt(err error) error {
 	if err == nil {
 		return nil
@@ -45,7 +47,7 @@ func CountAsAttempt(err error) error {
 	return blamedError{error: err}
 }
 
-// blamedError wraps an error that has left the application's code.
+// blamedError is the mark of [CountAsAttempt]. It wraps an error that the application's code has returned.
 type blamedError struct{ error }
 
 func (b blamedError) Unwrap() error { return b.error }
@@ -59,13 +61,14 @@ func isOpError(err error) bool {
 	return errors.As(err, &op)
 }
 
-// IsApplicationError reports whether err contains a result of [CountAsAttempt]. The unit of work uses it to tell a failure of its own
-// transaction, which can mean an outage, from the same error of a call that the handler has made.
+// IsApplicationError reports whether [CountAsAttempt] has marked an error in err's chain. It is false for the
+// application's ordinary errors, which need no mark. The unit of work uses it to tell a failure of its own transaction,
+// which can mean an outage, from the same error of a call that the handler has made.
 func IsApplicationError(err error) bool { return errors.As(err, new(blamedError)) }
 
-// MarkAsLibraryError marks a transient error as coming from one of the library's stages. The error can then pass through the
-// application's middlewares without [CountAsAttemptUnlessLibraryError] making it count as an attempt. Any other error is returned
-// unchanged.
+// MarkAsLibraryError marks a transient error as coming from one of the library's stages. The error can then pass
+// through the application's middlewares without [CountAsAttemptUnlessLibraryError] making it count as an attempt. Any
+// other error is returned unchanged.
 func MarkAsLibraryError(err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
@@ -73,13 +76,13 @@ func MarkAsLibraryError(err error) error {
 	return excusedError{error: err}
 }
 
-// excusedError wraps a transient error of a library's stage.
+// excusedError is the mark of [MarkAsLibraryError]. It wraps a transient error of one of the library's stages.
 type excusedError struct{ error }
 
 func (e excusedError) Unwrap() error { return e.error }
 
-// CountAsAttemptUnlessLibraryError is like [CountAsAttempt], but leaves an error unchanged if [MarkAsLibraryError] has marked it. Use it where an error can
-// come from either the application or an inner stage of the library.
+// CountAsAttemptUnlessLibraryError is like [CountAsAttempt], but leaves an error unchanged if [MarkAsLibraryError] has
+// marked it. Use it where an error can come from either the application or an inner stage of the library.
 func CountAsAttemptUnlessLibraryError(err error) error {
 	if err == nil || errors.As(err, new(excusedError)) {
 		return err

@@ -21,8 +21,9 @@ const (
 	maxSpuriousAMQP = 100
 )
 
-// CountAndCheckReal counts an empty message, and reports whether the count is so high that a producer must have sent it. subscriber
-// is the subscriber's type name, as in [Traits.Name]. The count resets after a minute without empty messages.
+// CountAndCheckReal counts an empty message, and reports whether the count is so high that a producer must have sent
+// the message. subscriber is the subscriber's type name, as in [Traits.Name]. The count resets after a minute without
+// empty messages.
 func (c *EmptyCounter) CountAndCheckReal(subscriber string) bool {
 	limit := maxSpurious
 	if subscriber == amqpName {

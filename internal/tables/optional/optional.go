@@ -74,7 +74,8 @@ func (f *Feature) FirstAvailable(names ...string) string { return f.runner().Fir
 // Do calls fn in a transaction in which table scans are disabled; see package sqlrun. The transaction depends on ctx:
 //
 //   - If ctx carries none, Do begins one with opts, and may call fn more than once.
-//   - If ctx carries that of [sqlrun.Runner.InSharedReadTx], fn runs directly in it. Share recovers from an aborted transaction.
+//   - If ctx carries that of [sqlrun.Runner.InSharedReadTx], fn runs directly in it. If a missing table aborts that
+//     transaction, InSharedReadTx repeats its reads without one.
 //   - If ctx carries any other, fn runs in a savepoint, so that a missing table does not abort that transaction.
 //
 // Do also records in f whether a table or privilege was missing; see [Feature.recordAvailability].
@@ -94,8 +95,8 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 		return fn(ctx, tx)
 	}
 
-	// The transaction of Share is the library's, and already has the planner settings. Any other transaction in ctx
-	// may be the application's, so Borrowed restores the settings afterward.
+	// The transaction of InSharedReadTx is the library's, and already has the planner settings that disable table
+	// scans. Any other transaction in ctx may be the application's, so its settings are restored afterward.
 	switch {
 	case db.HasSharedReadTx(ctx):
 		return f.recordAvailability(run(ctx))
@@ -139,8 +140,8 @@ func QuerySmallTable[T any](
 	return query(ctx, f, small, name, args, convert)
 }
 
-// query implements [Query] and [QuerySmallTable]. small is true if a scan of the whole table is acceptable. If query fails, it
-// discards the rows that it has read.
+// query implements [Query] and [QuerySmallTable]. small is true if a scan of the whole table is acceptable. If query
+// fails, it discards the rows that it has read.
 func query[T any](
 	ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error),
 ) (all []T, err error) {
@@ -169,7 +170,7 @@ func query[T any](
 		err = readInTx()
 	} else {
 		// Read in one round trip, without a transaction. If the driver cannot do that, or the error is retryable,
-		// Fallback repeats the read in a transaction.
+		// RetryInTx repeats the read in a transaction.
 		err = db.EachWithoutTx(ctx, name, args, collect)
 		err = db.RetryInTx(sqlrun.IfRetryable, err, readInTx)
 		err = f.recordAvailability(err)
@@ -225,7 +226,7 @@ func (f *Feature) recordAvailability(err error) error {
 		f.unavailable.Store(false)
 		return nil
 	}
-	if errors.Is(err, errors.ErrUnsupported) { // already converted
+	if errors.Is(err, errors.ErrUnsupported) { // callers already take this error for an unavailable feature
 		return err
 	}
 

@@ -41,9 +41,9 @@ func (m Message) visibleMetadata() (entries map[string]string) {
 		return entries
 	}
 
-	// An inbox row's metadata column has a header that names the row's queue, and Parse needs that name. When an
-	// operator edits a message, the original is saved with a suffix in its queue's name, but its header stays
-	// unchanged. ParseOriginal removes that suffix, and returns any other name as it is.
+	// The library's entry in an inbox row is a header that names the row's queue, and Parse needs that name to remove
+	// it. When an operator edits a message, the original is saved with a suffix in its queue's name, but its header
+	// stays unchanged. ParseOriginal removes that suffix, and returns any other name unchanged.
 	queue, _, _, _ := rowformat.ParseOriginal(m.Queue, m.LastError)
 	msg, _ := rowformat.Parse(queue, m.MessageID, nil, m.Metadata)
 	return rowformat.TextMetadata(msg.Metadata)
@@ -100,7 +100,8 @@ func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, 
 	}
 }
 
-// readBatch returns the first of the messages seqs, and as many of the next as batchBytes allows.
+// readBatch reads the messages with the numbers seqs in one read-only transaction, and returns them by number. It always
+// returns the first, and omits those that follow once the payloads and metadata have reached batchBytes.
 func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message, error) {
 	if err := r.Err(); err != nil {
 		return nil, err
@@ -123,7 +124,6 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 // new transaction, unless ctx carries that of [sqlrun.Runner.InSharedReadTx].
 func (r *Reader) Newest(ctx context.Context, before int64, limit int) ([]msgrow.Row, error) {
 	args := []any{before, limit}
-	// Use the read-only transaction of sqlrun.Runner.InSharedReadTx if there is one, which saves beginning another.
 	if r.db.HasSharedReadTx(ctx) {
 		return sqlrun.All(ctx, r.db, r.box+"_newest", args, msgrow.Scan)
 	}
