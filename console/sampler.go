@@ -50,16 +50,17 @@ type sampler struct {
 	readCounts   func(context.Context) ([]messageCounts, error)
 	readFailures func(context.Context) (failureGroups, error)
 
+	// The sampler only holds these two caches. The overview's requests read and refresh them.
 	activity *activityCache
 	routers  *routersCache
 
 	countsSemaphore, failuresSemaphore chan struct{} // semaphores that allow one read of each kind at a time
 
-	mu          sync.Mutex
+	mu          sync.Mutex // guards the fields below
 	latest      sample
-	lastRequest time.Time // when sampleForRequest was last called
-	generation  int       // how often invalidate was called; a read that overlaps a call is not reused
-	timer       *time.Timer
+	lastRequest time.Time   // when sampleForRequest was last called
+	generation  int         // how often invalidate was called; a read that overlaps a call is not reused
+	timer       *time.Timer // starts the next background sample
 }
 
 func newSampler(
@@ -137,7 +138,7 @@ func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (fa
 // refreshCounts returns the cached sample if its counts are younger than maxAge. Otherwise it reads and caches the
 // counts, adds chart points, and schedules the next background sample.
 //
-// If the read fails, it still schedules that sample, and returns the last one together with the error. If ctx is done
+// If the read fails, it still schedules that sample, and returns the cached data together with the error. If ctx is done
 // during the wait for another read, the returned sample is empty.
 func (s *sampler) refreshCounts(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
@@ -164,7 +165,8 @@ func (s *sampler) refreshCounts(ctx context.Context, maxAge time.Duration) (samp
 
 	snapshot := s.latest.copy()
 
-	// A change during the query may have outdated the counts, so the next request must read them again.
+	// If a user changed something during the query, the counts may predate that change. This call still returns them,
+	// but the next one must read them again.
 	if s.generation != generation {
 		s.latest.countsReadAt = time.Time{}
 	}
@@ -185,7 +187,8 @@ func (s *sampler) snapshot() (last sample, generation int) {
 func (s sample) copy() sample {
 	history := make(map[string][]chartPoint, len(s.history))
 	for name, points := range s.history {
-		history[name] = points[:len(points):len(points)] // no spare capacity, which the sampler appends to
+		// The sampler appends to the spare capacity, so the copy must not share that part.
+		history[name] = points[:len(points):len(points)]
 	}
 	s.history = history
 	return s
@@ -241,13 +244,13 @@ func (s *sampler) scheduleSample(delay time.Duration) {
 
 // stop ends the background sampling until the next request.
 //
-// summarize calls it, because its caller needs one summary and no charts.
+// summarize calls stop, because the command "watermill-inbox stats" needs one summary and no charts.
 func (s *sampler) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// With no recent request, scheduleSample stops the timer and starts no other, here and in a refresh that is still
-	// running.
+	// With no recent request, scheduleSample ignores its delay: it stops the timer and starts no other. That also
+	// applies to a refresh that is still running.
 	s.lastRequest = time.Time{}
 	s.scheduleSample(0)
 }

@@ -10,7 +10,8 @@ import (
 )
 
 // This file compares a dialect's SQL files with knownFiles, the list of the statements that the library uses. A
-// custom queue is a file that is not in that list, but has the statements of stored.sql.
+// custom queue is a file that is not in that list, but has the statements of stored.sql. A part is a fragment of SQL
+// that statements share.
 
 // Load is like [Dialect.Queries], but returns an error that lists any required statements missing
 // from the file. If an optional file does not exist, Load returns empty Queries and no error.
@@ -28,8 +29,8 @@ func (d Dialect) Load(file string) (Queries, error) {
 		return nil, err
 	}
 
-	// The statements of purge.sql replace older ones in other files. Remove those whose older statement the
-	// dialect has customized, so that the stores keep running the custom SQL.
+	// The statements of purge.sql replace older ones in other files. If the dialect has customized an older statement,
+	// remove its replacement, so that the stores keep running the custom SQL.
 	if file == purgeFile {
 		d.dropReplacementsOfCustomPurges(queries)
 	}

@@ -48,7 +48,7 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
-// validateEnvelopes validates envelopes before any is written.
+// validateEnvelopes checks envelopes without storing them, so that Accept can reject a call before it writes any.
 func (q *memoryQueue) validateEnvelopes(envelopes []outboxstore.Envelope) error {
 	return q.forConsumer(validationQueue).CheckEnvelopes(envelopes...)
 }
@@ -68,10 +68,10 @@ func (q *memoryQueue) appendStored(
 	keys, firstOccurrence, distinct := findRepeats(consumer, envelopes)
 
 	// Insert or find the inbox row of each distinct envelope. An inserted row stays locked until the commit, so all
-	// calls insert in the same order, or two of them could deadlock. fresh gets the indexes of the new messages.
+	// calls insert in the same order, or two of them could deadlock.
 	slices.SortFunc(distinct, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
 	rows := make([]*memoryRow, len(envelopes))
-	var fresh []int
+	var fresh []int // the indexes of the new messages
 	for _, i := range distinct {
 		rows[i] = q.substituteRowOfRetry(keys[i])
 		if rows[i] != nil {
@@ -183,15 +183,15 @@ func (q *memoryQueue) appendFresh(
 		results[i] = stored[n]
 		rows[i].accepted = &memoryAccepted{envelope: copyEnvelope(envelopes[i]), seq: stored[n].Seq}
 
-		// A retry that is stored later notes this number, so that it runs after these messages if it has their
-		// ordering key.
+		// A message that later enters the retry queue saves this row number as its lastAcceptedSeq. It then waits for
+		// the accepted messages up to that number that have its ordering key.
 		q.lastAccepted[consumer] = max(q.lastAccepted[consumer], stored[n].Seq)
 	}
 
 	return nil
 }
 
-// compareKeys defines the order in which rows are locked, which is the same as in the outbox. A message
+// compareKeys defines the order in which inbox rows are inserted, and thus locked. A message
 // with an idempotency key is sorted by that key, because its duplicates can have different IDs.
 func compareKeys(a, b inbox.Key) int {
 	return compareInsertOrder(identities(a), identities(b))

@@ -27,6 +27,8 @@ import (
 //     does not transmit the tenant, so the inbox's copy of a source must be recognized by its ID and payload. A
 //     message that may be such a copy, without proof, is not erased but reported as unverified.
 //   - A "reused-" row holds a different payload that arrived with the ID of another message.
+//   - An "ID#DIGEST" row holds a message under its ID plus a digest, because sharing a row could lose a message.
+//     eraseCopies and copyIDPattern concern these rows, not the copies of sources.
 
 // Erasure is the argument of [Store.Erase]. The alias is for programs in which a variable named
 // inbox hides the package.
@@ -82,7 +84,8 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	return result, err
 }
 
-// erase is like Erase, but also erases the copies of sources; see [erasure.EraseInboxFunc].
+// erase is like Erase, but also erases the copies of sources; see [erasure.EraseInboxFunc]. Its second result
+// lists the unverified messages.
 func (s *Store) erase(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -131,7 +134,7 @@ type lockedMessage struct {
 // stayed locked, and then the caller's own. The last two steps use the transaction of ctx. They come last, because
 // its locks could block the separate transactions.
 func (r *eraser) eraseAll(ctx context.Context) error {
-	// Apart removes the caller's transaction from ctx, unless a second transaction would have to wait for it, as on
+	// detached lacks the caller's transaction, unless a second transaction would have to wait for the caller's, as on
 	// SQLite.
 	work := r.operator.db.Work()
 	detached := optional.DetachIfPossible(ctx, work)
@@ -140,8 +143,8 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	}
 
 	// The caller's own transaction may hold the locks that the separate transactions have waited for. The blocked
-	// messages therefore get a second attempt in it. r.lockedCount restarts at zero, because countResult counts each
-	// message that is still locked once more.
+	// messages therefore get a second attempt in that transaction. r.lockedCount restarts at zero, because
+	// countResult counts each message that is still locked once more.
 	callerHasOtherTx := optional.InTransaction(ctx, work) && !optional.InTransaction(detached, work)
 	if callerHasOtherTx {
 		r.lockedCount = 0
@@ -162,8 +165,8 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 }
 
 // eraseOthers erases the selected messages, except those of the calling handler. An erasure without an ID also marks
-// the tenant's processed messages as erased, and deletes the tenant's rate limits. It fails first if the table of
-// marks is unavailable.
+// the tenant's processed messages as erased, and deletes the tenant's rate limits. If the table of marks is
+// unavailable, eraseOthers fails before it changes anything.
 func (r *eraser) eraseOthers(ctx context.Context) error {
 	if err := r.operator.facts.marks.Require(ctx); err != nil {
 		return err
@@ -187,7 +190,7 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return nil
 	}
 
-	if r.operator.sql.hasScanProcessed {
+	if r.operator.sql.hasScanProcessed { // a custom dialect can lack the statement
 		if err := r.markProcessed(ctx); err != nil {
 			return err
 		}
@@ -196,7 +199,8 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 	return r.eraseThrottles(ctx)
 }
 
-// eraseTx runs the statements of inbox_erase.sql and inbox_cancel.sql in one transaction.
+// eraseTx is one transaction with two sets of statements. Its field erase runs those of inbox_erase.sql, and cancel
+// runs those of inbox_cancel.sql, which also read the marks.
 type eraseTx struct {
 	erase, cancel optional.Tx
 	sql           *operatorStatements
@@ -229,14 +233,15 @@ func (tx eraseTx) countAttempts(ctx context.Context, id string) (map[string]map[
 // eraseByID erases the message for each consumer that has a row or a recorded attempt of it. It then erases the rows
 // that have IDs derived from the message's: its "ID#DIGEST" rows and its "reused-" rows.
 func (r *eraser) eraseByID(ctx context.Context) error {
-	if err := r.deleteDeliveredAttempts(ctx); err != nil { // first, because it needs the message's own attempts
+	// This step reads the message's own attempts, so it must precede the erasure, which deletes them.
+	if err := r.deleteDeliveredAttempts(ctx); err != nil {
 		return err
 	}
 
 	var consumers []string
 	id := r.erasure.MessageID
 	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		// The consumer is empty because only c.allConsumers is used, which has the rows of all consumers.
+		// The consumer is empty because only rows.allConsumers is used, which has the rows of all consumers.
 		// eraseCandidate skips repeated consumers, and those that the erasure does not select.
 		rows, err := r.operator.facts.readMessageRows(ctx, tx.cancel, "", id)
 		if err != nil {
@@ -341,8 +346,9 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 	}
 
 	for _, row := range slices.Backward(rows) {
-		// A name with the suffix of an edited message's original can also be a real consumer's name. Only
-		// the row's content shows which it is, so both names are tried.
+		// The original of an edited message is stored under its consumer's name plus a suffix, which OriginalOwner
+		// removes. A real consumer's name can end with that suffix too, so both names are tried. If they are equal,
+		// eraseCandidate skips the second.
 		owner, _ := rowformat.OriginalOwner(row.consumer)
 		for _, consumer := range []string{owner, row.consumer} {
 			if err := r.eraseCandidate(ctx, messageRef{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
@@ -365,7 +371,9 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 		metadata      *string // set for an unfinished message without a tenant
 	}
 
-	last := scanned{seq: -math.MaxInt64} // MinInt64 overflows if a driver writes it into $2::bigint
+	// Each page starts after last, so the first value must precede every row. MinInt64 would overflow if a driver
+	// wrote it into the statement's text, before the cast to bigint.
+	last := scanned{seq: -math.MaxInt64}
 	for {
 		// inbox_stored is paged by row number, and the other tables by consumer and message ID.
 		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePageSize}
@@ -402,7 +410,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 	}
 }
 
-// noteIfUnattributed records an unfinished row without a tenant, if its message may have one.
+// noteIfUnattributed adds an unfinished row without a tenant to r.unattributed, if its message may have a tenant.
 func (r *eraser) noteIfUnattributed(queue, id, metadata string) {
 	m := messageRef{consumer: rowformat.Consumer(queue), id: id}
 	_, origin := rowformat.Parse(queue, id, nil, metadata) // the header is in the metadata, so no payload is needed
@@ -416,7 +424,8 @@ func (r *eraser) isOtherCandidate(m messageRef) bool {
 	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.messages, m)
 }
 
-// eraseCandidate erases a message that a scan has found, unless it belongs to the calling handler.
+// eraseCandidate erases a message that a scan or a lookup by ID has found. It skips the messages of the calling
+// handler, and of consumers that the erasure does not select.
 //
 // It handles each message once, and adds it to the counts. A message that stays locked is saved in r.stayedLocked for a
 // second attempt, and a possible copy of a source in r.unverified.
@@ -429,8 +438,8 @@ func (r *eraser) eraseCandidate(ctx context.Context, m messageRef) error {
 
 	r.visited[m] = true
 
-	// Load queries the outbox for whether other messages share the ID, and does nothing if m has no source. It runs
-	// before the transaction of eraseMessage begins, where it could need a second connection.
+	// LoadShared queries the outbox for whether other messages share the ID, and does nothing if m has no source. It
+	// must precede eraseMessage, because inside that transaction the query could need a second connection.
 	if err := r.sourceOf(m.id).LoadShared(ctx); err != nil {
 		return err
 	}
@@ -492,8 +501,8 @@ func (r *eraser) countResult(plan erasePlan, err error) error {
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
 //
 // wait is the lock timeout. eraseMessage starts again if the rows change between reading and locking them, and only
-// plans if e is a dry run. It returns the plan, which the caller must pass to countResult. A message that turns out to
-// be selected is removed from r.unattributed.
+// plans if e is a dry run. It returns the plan, whose counts only countResult adds to the total. A message that
+// turns out to be selected is removed from r.unattributed.
 func (r *eraser) eraseMessage(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -534,7 +543,8 @@ func (r *eraser) eraseMessage(
 
 // eraseTxOption returns the option of a transaction that erases data, or only counts it in a dry run.
 //
-// At Read Committed, the second read in lockAndRecheck sees what other transactions have committed since the first.
+// An erasure reads a message's rows, and lockAndRecheck reads them again after locking them. At Read Committed, the
+// second read sees what other transactions have committed since the first.
 func eraseTxOption(e inbox.Erasure) uow.Option {
 	if e.DryRun {
 		return uow.ReadOnly()
@@ -572,6 +582,8 @@ func (r *eraser) planWithSources(
 		return plan, nil
 	}
 
+	// An empty Erasure selects the message whatever its tenant. The erasure's tenant is ruled out above, so any tenant
+	// that the rows or attempts name is another one.
 	anyTenantPlan := planErasure(inbox.Erasure{}, rows, attempts)
 	hasTenant := func(tenant string) bool { return tenant != "" }
 	ofOtherTenant := anyTenantPlan.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), hasTenant)
@@ -582,13 +594,14 @@ func (r *eraser) planWithSources(
 	}
 
 	// A processed message may have left no payload to compare. It is then marked as erased only if its ID alone
-	// identifies the source, because a rebuild would skip an unrelated message with that mark.
+	// identifies the source. A mark on an unrelated message would keep that message from being handled again after
+	// ForgetProcessed.
 	isCopyOfSource := !ofOtherTenant && (matches || source.IdentifiesCopy())
 	anyTenantPlan.needsMarkRow = anyTenantPlan.needsMarkRow && isCopyOfSource
 	onlyErrorTexts := anyTenantPlan.counts.Messages == 0 // a finished message may have left nothing else
 
 	switch {
-	case anyTenantPlan.isEmpty():
+	case anyTenantPlan.isEmpty(): // no data is left to erase, so at most a mark is added
 		plan.needsMarkRow = anyTenantPlan.needsMarkRow
 	case ofOtherTenant:
 		plan.unverified = matches || (source.Erased && !source.IDIsShared)
@@ -627,13 +640,13 @@ func (tx eraseTx) hasSourcePayload(ctx context.Context, source *erasure.Source, 
 	return all, nil
 }
 
-// copyIDPattern matches the ID under which the inbox stores a message whose ID a middleware has
-// changed. The first group is the ID with which the broker delivered the message.
+// copyIDPattern matches the ID of an "ID#DIGEST" row. The first group is the ID with which the broker delivered the
+// message.
 var copyIDPattern = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
-// deleteDeliveredAttempts applies to an erasure of an ID of the form "ID#DIGEST". Before the inbox stored the message
-// under that ID, its attempts were recorded under the ID that the broker delivered. They hold error texts, so they
-// are deleted and counted in r.total.Errors. A dry run only counts them.
+// deleteDeliveredAttempts does nothing unless the erasure has an ID of the form "ID#DIGEST". Before the inbox stored
+// the message under that ID, its attempts were recorded under the ID that the broker delivered. They hold error texts,
+// so they are deleted and counted in r.total.Errors. A dry run only counts them.
 //
 // Several messages can share a delivered ID, so only the attempts with the consumer and tenant of the message's own
 // attempts are deleted.

@@ -31,7 +31,7 @@ type memoryLock struct {
 	conn            uow.Conn
 	amendments      []*amendment
 	unresolvedCount int           // the number of amendments that are neither committed nor rolled back
-	released        chan struct{} // closed when the transaction has ended
+	released        chan struct{} // closed when all amendments are committed or rolled back
 }
 
 var errRowLocked = errors.New("timed out waiting for another transaction that is changing the same message")
@@ -99,6 +99,7 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 		return result, nil, nil
 	}
 
+	// The hook is registered first, because only the hook can release the lock.
 	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endAmendment(row, a, committed) }); err != nil {
 		return result, nil, fmt.Errorf("the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
@@ -109,6 +110,7 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 
 	row.amendmentLock.amendments = append(row.amendmentLock.amendments, a)
 	row.amendmentLock.unresolvedCount++
+
 	return a.inTimeResult(), nil, nil
 }
 
@@ -157,12 +159,13 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 
 // neverReachedPublisher reports whether the row was never passed to a publisher.
 //
-// Only such a row can be amended. Requeue resets the attempts but keeps the error, so the error is checked too.
+// Only such a row can be amended, because the broker may already have any other. Requeue resets the attempts but keeps
+// the error, so the error is checked too. errorErased shows that the row had an error before an erasure removed it.
 func (r *memoryRow) neverReachedPublisher() bool {
 	return r.attempt == 0 && r.lastError == "" && !r.errorErased
 }
 
-// markSeenBy returns the row's canceled and erased flags, as the transaction conn sees it. A transaction sees its own
+// markSeenBy returns the row's canceled and erased flags, as the transaction conn sees them. A transaction sees its own
 // uncommitted cancellation, and other transactions do not.
 func (r *memoryRow) markSeenBy(conn uow.Conn) mark {
 	seen := r.mark

@@ -16,8 +16,8 @@ import (
 )
 
 // A consumer has a former name if Config.Service has renamed it, and the inbox rows under that name still
-// count as duplicates. This file tells the former name of a throttled consumer from its intake, which is the
-// handler that stores a broker's messages for it.
+// count as duplicates. This file distinguishes the former name of a throttled consumer from the name of its intake,
+// which is the handler that stores a broker's messages for it.
 
 // throttledFormerName returns the former name of a throttled consumer, or "". It logs a warning if it ignores a
 // name that has inbox rows.
@@ -32,8 +32,8 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	r := h.router
 	p := &h.plan
 
-	// Without an explicit consumer, the handler would get the name defaultName, and bare would be its former name.
-	// registerThrottled always sets an explicit consumer, so compare that with the default here.
+	// registerThrottled always sets an explicit consumer. If that equals the default name, p.formerName lacks the former
+	// name that goes with the default, so resolve both names as if no consumer were set.
 	const noExplicitConsumer = ""
 	defaultName, defaultFormer := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, noExplicitConsumer))
 	hasDefaultName := p.consumer == defaultName
@@ -51,6 +51,7 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
+	// A rename is recorded as an inbox row of the consumer, with the ID RenameMarker.
 	renameRecorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
 	if err != nil {
 		return former, err
@@ -65,7 +66,7 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	}
 
 	if hasDefaultName {
-		// If the check cannot run, the other name may be the intake, so no rename is assumed.
+		// If the store does not support the check, the other name may be the intake, so no rename is assumed.
 		hasMessages, err := r.mayHaveMessages(ctx, p.consumer)
 		if err != nil {
 			return "", optional.IgnoreUnsupported(err)
@@ -75,7 +76,7 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 		}
 	}
 
-	// An error only omits the warning.
+	// The other name is not treated as a former name. The query serves only the warning, so its error is ignored.
 	if hasRows, _ := r.hasFormerRows(ctx, p.consumer, former); hasRows {
 		logFormerNameIgnored.Log(h.logger, watermill.LogFields{"consumer": p.consumer, "former": former})
 	}
@@ -124,8 +125,8 @@ func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 	return found, throttled
 }
 
-// throttledConsumer returns the handler's throttled consumer, or "". A wrapper can hide that consumer until
-// the handler subscribes.
+// throttledConsumer returns the handler's throttled consumer, or "". If a wrapper hides the throttled
+// subscriber, the name is known only after the handler has subscribed, when registerThrottled sets s.throttledName.
 func (s handlerSpec) throttledConsumer() string {
 	for _, layer := range unwrap.Layers(s.subscriber()) {
 		if sub, ok := layer.(interface{ ThrottledConsumer() string }); ok {
@@ -143,10 +144,12 @@ func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bo
 		return d.Stored.Intake.Consumer == f.former, nil
 	}
 
-	// An earlier release does not record the intake, so compare times instead. The caller has found a row under the
-	// former name from before the rename. If an intake wrote that row, it had also stored the message by then, so the
-	// throttled consumer's row precedes the rename too. SeenFormerly finds only rows from before the rename, so ask it
-	// for the current name.
+	// An earlier release does not record the intake, so compare times instead. The caller has found an inbox row that
+	// was written under the former name before the rename. An intake writes its row when it stores the message, so the
+	// throttled consumer's row would then precede the rename too.
+	//
+	// SeenFormerly reports whether the name in its last argument has a row from before the rename. Passing the current
+	// name therefore checks the throttled consumer's row.
 	key.Claim = nil // with a Claim, SeenFormerly ignores a row that is accepted but not processed
 	return f.router.store.renames.SeenFormerly(ctx, key, f.consumer)
 }

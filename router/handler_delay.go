@@ -32,7 +32,8 @@ func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
 	return cfg, found
 }
 
-// warnOfUnreadableDelay logs a warning if the default delay of the handler's publisher is unreadable.
+// warnOfUnreadableDelay logs a warning if the handler's publisher, or one that it wraps, comes from delay.NewPublisher
+// and has a configuration that the library cannot read; see delayConfig.
 func (h *handler) warnOfUnreadableDelay() {
 	for _, layer := range unwrap.Layers(h.plan.spec.publisher) {
 		_, _, err := introspect.DelayConfig[delay.PublisherConfig](layer)
@@ -43,7 +44,7 @@ func (h *handler) warnOfUnreadableDelay() {
 
 // delayOutput returns a middleware that applies the default delay of a handler's publisher to the
 // returned messages, which the outbox receives instead of that publisher. It returns nil if the
-// publisher has no default delay.
+// publisher has no default delay. If several of its wrappers have one, the outermost applies.
 func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
 	for _, layer := range unwrap.Layers(publisher) {
 		cfg, ok := delayConfig(layer)

@@ -13,7 +13,8 @@ import (
 
 // This file has the startup checks for MySQL and MariaDB.
 
-// isMySQL reports whether d is for MySQL or MariaDB. Only their dialect splits a statement into several steps.
+// isMySQL reports whether d is for MySQL or MariaDB. Only their dialect is stepwise, which means that one of its named
+// statements can consist of several SQL statements.
 func isMySQL(d dialect.Dialect) bool { return d.Stepwise() }
 
 // mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
@@ -75,11 +76,12 @@ func (w *UnitOfWork) checkReadCommitted(ctx context.Context) error {
 		return nil
 	}
 
-	// Any other explicit level fails below, and its name serves only the error. Without an explicit level, the
-	// session's default decides.
+	// Any other explicit level fails below, because its name differs from the server's spelling, "READ-COMMITTED".
+	// Without an explicit level, the session's default decides.
 	level := w.isolation.String()
 	if w.isolation == sql.LevelDefault {
-		// The variable has two names. MySQL 8 executes only the first comment, and MariaDB only the second.
+		// The two servers name the variable differently. The query selects one name with executable SQL comments: MySQL 8
+		// executes only the first, and MariaDB only the second.
 		if err := w.scanStoreRow(ctx, `SELECT /*!80000 @@transaction_isolation *//*M! @@tx_isolation */`, &level); err != nil {
 			return err
 		}
@@ -113,7 +115,7 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 	return unguarded, err
 }
 
-// unguardedQuery reads a session variable that package mysqluow sets on its connections.
+// unguardedQuery returns true if the session lacks the variable that package mysqluow sets on its connections.
 const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 
 // mysqlWarnings returns the warnings about MySQL settings that the dialect's "warnings" query cannot read: those of
@@ -156,9 +158,9 @@ func (w *UnitOfWork) mysqlWarnings(ctx context.Context) (found []Warning, err er
 		found = append(found, Warning(problem))
 	}
 
-	// If a query with an argument raises the server's counter, the driver prepares statements on the server. The test
-	// query is marked as one of the library's statements, because package mysqluow interpolates the arguments of those
-	// even if it prepares the application's.
+	// If a query with an argument raises the server's count of prepared statements, the driver prepares statements on
+	// the server. The warning concerns only the library's statements, so the test query is marked as one of them.
+	// Package mysqluow interpolates their arguments, even if it prepares the application's.
 	before, err := preparedCount(ctx, conn)
 	if err != nil {
 		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply

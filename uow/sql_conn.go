@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// stdConn is the [Conn] for a database/sql transaction.
+// stdConn is the [Conn] for a database/sql transaction. A joined transaction is one that the application has begun. A
+// connection's watch detects that the connection is half open: it accepts data, but never responds.
 type stdConn struct {
 	tx              *sql.Tx
 	native          any                // the value for [Tx]: tx, or the *sqlx.Tx that wraps it
@@ -33,7 +34,7 @@ func (c *stdConn) Native() any { return c.native }
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	// When a response is overdue, the watch reads the server's list of sessions, and closes the connection if no
 	// session is running the statement. MySQL can hide the application's statements from that list, but it shows the
-	// library's, which IsLibraryStatement identifies. Tell the watch that it can rely on the list during this call.
+	// library's. The kind Listed tells the watch that it can rely on the list during this call.
 	if c.isMySQL && txmark.IsLibraryStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
@@ -111,13 +112,13 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 // endAndRelease commits or rolls back by calling send, and returns a watched connection to the pool.
 //
 // The methods of sql.Tx take no context, but the pgx driver aborts them when the context passed to BeginTx is canceled.
-// With pgx, endAndRelease therefore cancels that context if ctx is canceled. It leaves that to the connection's watch
-// if it can, which costs a short transaction nothing.
+// With pgx, endAndRelease therefore cancels that context if ctx is canceled. If possible, the connection's watch
+// observes ctx. The watch starts only after a second, so a short transaction saves the cost of context.AfterFunc.
 func (c *stdConn) endAndRelease(ctx context.Context, send func() error) error {
 	defer c.cancelTxContext()
 
-	// Only one caller may return the connection to the pool. mustClose is false if the library holds no connection, as
-	// for a joined transaction, or if the application has already ended the transaction.
+	// Closing c.watched returns it to the pool, which only one caller may do. mustClose is false if the library holds
+	// no connection, as for a joined transaction, or if the transaction has already ended.
 	mustClose := c.watched.takeCloseDuty()
 	if c.isPGX {
 		// The watch reacts only after its first second, so a context that is already canceled cannot be left to it.

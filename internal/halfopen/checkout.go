@@ -25,15 +25,15 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		began := time.Now()
 		attemptCtx, cancel := context.WithCancel(ctx)
 
-		// The second half of the timeout is spent in waitWhileQueueMoves, which extends it while the pool's queue
-		// moves.
+		// The timer cancels the attempt. It fires after half of the timeout, so that waitWhileQueueMoves can observe
+		// during the second half whether the pool serves other waiting callers, and extend the timeout if so.
 		timer := time.AfterFunc(timeout/2, func() {
 			defer cancel()
 			m.waitWhileQueueMoves(attemptCtx, timeout/2)
 		})
 
 		conn, err := checkOut(attemptCtx)
-		timedOut := attemptCtx.Err() != nil
+		timedOut := attemptCtx.Err() != nil // also true if ctx is done
 		timer.Stop()
 		cancel()
 
@@ -99,7 +99,7 @@ func (m *Monitor) recordCheckoutTimeout(began time.Time) {
 	// The pool is called starved while every checkout times out. Only the first timeout sets the start of that period.
 	m.starvedSince.CompareAndSwap(nil, &began)
 	since := m.starvedSince.Load()
-	if since == nil || time.Since(*since) < defaultCallTimeout() {
+	if since == nil || time.Since(*since) < defaultCallTimeout() { // nil if another goroutine has just ended the period
 		return
 	}
 
@@ -118,8 +118,8 @@ func (m *Monitor) recordCheckoutTimeout(began time.Time) {
 // as stuck, which fails readiness, and closes the connections whose server process has ended. Without a list of
 // sessions, it changes nothing.
 //
-// since is the value of m.starvedSince that is being judged. [Monitor.Err] compares the pointers, so the verdict
-// lapses as soon as a checkout succeeds.
+// since is the value of m.starvedSince that is being judged. [Monitor.Err] reports the pool as stuck only while
+// m.stuckSince and m.starvedSince are the same pointer, so the next successful checkout restores readiness.
 func (m *Monitor) diagnoseStarvation(since *time.Time) {
 	sessions := m.recentServerCheck().sessions
 	if sessions == nil {
@@ -127,7 +127,7 @@ func (m *Monitor) diagnoseStarvation(since *time.Time) {
 	}
 
 	for _, s := range sessions {
-		if s.Age >= Interval {
+		if s.Age >= Interval { // a long transaction; the next timeout starts a new period
 			m.starvedSince.CompareAndSwap(since, nil)
 			return
 		}

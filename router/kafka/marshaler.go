@@ -26,7 +26,7 @@ type Unmarshaler interface {
 // becomes an empty string, and a repeated header has its last value.
 type DefaultMarshaler struct{}
 
-// Marshal returns a record without a key.
+// Marshal returns a record without a key. It fails if the metadata has a value for [UUIDHeaderKey].
 func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record, error) {
 	if msg.Metadata[UUIDHeaderKey] != "" {
 		return nil, fmt.Errorf("kafka: the metadata key %s is reserved for the message ID; remove it", UUIDHeaderKey)

@@ -27,21 +27,22 @@ type publication struct {
 	msg                     *message.Message
 	record                  kgo.Record
 	nextWithKey             *publication // the call's next message with the same key
-	needsSeparateBatch      bool
-	resentAfterUnknownTopic bool // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
-	waitedForTopic          bool // whether it has waited for its topic to appear
+	needsSeparateBatch      bool         // whether Kafka has rejected a batch that contained it
+	resentAfterUnknownTopic bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
+	waitedForTopic          bool         // whether it has waited for its topic to appear
 	err                     error
 
 	// These fields describe the latest attempt.
 	client        *kgo.Client
 	topic         *topicState
-	partition     atomic.Value // an int32, or nil until the client has chosen
+	partition     atomic.Value // an int32, or nil until partitionHook reports the client's choice; a resend keeps it
 	deadline      time.Time
 	result        chan error
 	cancelRetries context.CancelFunc // stops the client's retries, but not a request in flight
 }
 
 // newPublication returns the publication for msg. If the message is invalid, the publication has an error.
+// A record to which the Marshaler has given no key gets the message's ordering key.
 func (p *Publisher) newPublication(topic string, msg *message.Message) publication {
 	pub := publication{msg: msg, record: kgo.Record{Topic: topic}}
 	pub.err = p.fillRecord(&pub.record, topic, msg)
@@ -55,7 +56,8 @@ func (p *Publisher) newPublication(topic string, msg *message.Message) publicati
 	return pub
 }
 
-// fillRecord sets record to the Marshaler's result for msg. Its errors are classified.
+// fillRecord sets record to the Marshaler's result for msg. Its errors have one of outboxstore's classes, which tell
+// the forwarder whether to retry the message.
 func (p *Publisher) fillRecord(record *kgo.Record, topic string, msg *message.Message) error {
 	marshaled, err := p.cfg.Marshaler.Marshal(topic, msg)
 	if err != nil {
@@ -67,7 +69,9 @@ func (p *Publisher) fillRecord(record *kgo.Record, topic string, msg *message.Me
 
 	*record = *marshaled
 	record.Topic = cmp.Or(marshaled.Topic, topic)
-	record.Value = slices.Clone(marshaled.Value) // the client can still read it after a failed call
+
+	// The client can still read the value after a failed call has returned, when the application may reuse the payload.
+	record.Value = slices.Clone(marshaled.Value)
 
 	if err := validateTopic(record.Topic); err != nil {
 		return outboxstore.Rejected(err)
@@ -76,7 +80,8 @@ func (p *Publisher) fillRecord(record *kgo.Record, topic string, msg *message.Me
 	return nil
 }
 
-// chainByKey links the publications that have the same key, and returns the start of each chain.
+// chainByKey links the publications that have the same key, and returns the start of each chain. A publication
+// without a key is a chain of one.
 func chainByKey(publications []publication) (starts []*publication) {
 	last := map[string]*publication{}
 	for i := range publications {
@@ -96,7 +101,8 @@ func chainByKey(publications []publication) (starts []*publication) {
 	return starts
 }
 
-// finishChain waits for pub, which has been sent, and then publishes the rest of its chain.
+// finishChain waits for pub, which has been sent, and then publishes the rest of its chain. After a failure,
+// it fails the later messages without sending them, because they would overtake the failed one.
 func (p *Publisher) finishChain(pub *publication) {
 	p.awaitAndRetry(pub)
 
@@ -137,8 +143,8 @@ func (p *Publisher) produce(pub *publication, deadline time.Time) {
 	}
 
 	// Canceling the context of Produce can close a connection that other calls share. The message's context
-	// therefore cancels ctx only during the two waits below, and stop cuts that link before Produce. From then on,
-	// ctx ends only at the deadline.
+	// therefore cancels ctx only during the two waits below: for the choice of a seed broker, and for the semaphore.
+	// After unlink, only the deadline or the record's result cancels ctx.
 	//
 	// To stop the retries of a single record, pub.cancelRetries cancels the record's own context instead. The client
 	// checks that context only between requests.
@@ -184,7 +190,8 @@ func (p *Publisher) awaitAndRetry(pub *publication) {
 
 	began := time.Now()
 	for pub.err == nil {
-		// A partition that has recently timed out gets only a fraction of the timeout.
+		// A partition that has recently timed out gets only a fraction of the timeout, so that its messages do not
+		// occupy all of a forwarder's workers.
 		wait := time.Until(pub.deadline)
 		if pub.topic.isUnresponsive(pub.partition.Load()) {
 			shortTimeout := p.cfg.Timeout / unresponsiveWaitDivisor
@@ -237,6 +244,7 @@ func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 	timedOut = timedOut || time.Until(pub.deadline) <= 0
 	gaveUp := timedOut || pub.msg.Context().Err() != nil
 
+	// partition is nil if the client has never found the topic, and so could not choose one.
 	switch {
 	case gaveUp && partition == nil && pub.waitedForTopic:
 		pub.topic.isMissing.Store(true)
@@ -260,7 +268,8 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		return hadSharedBatch
 
 	case pub.client.Context().Err() != nil:
-		// The client is closed. Another call may have replaced it.
+		// The client is closed. If another call has replaced it, the new client can send the record. Otherwise the
+		// publisher has no open client.
 		return p.wasClientReplaced(pub.client)
 
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
@@ -289,8 +298,8 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		return true
 
 	default:
-		// The client never repeats a request for a producer ID that Kafka has denied. If that is the
-		// cause, later messages need a new client.
+		// The client never repeats a request for a producer ID that Kafka has denied. If ProducerID returns the
+		// record's error, that denial is the cause, and later messages need a new client.
 		ctx, cancel := context.WithDeadline(pub.msg.Context(), pub.deadline)
 		defer cancel()
 

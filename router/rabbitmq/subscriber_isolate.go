@@ -10,12 +10,14 @@ import (
 
 // The AMQP driver closes the whole connection if it cannot decode a message, and the broker delivers
 // that message again after each reconnect. This file confines the damage to the message's queue.
+//
+// Subscriptions normally use the shared connection, which is the subscriber's. A dedicated connection serves only one.
 
 // isUndecodable reports whether the driver closed the connection because it could not decode data
 // from the broker, such as a message with too many headers.
 func isUndecodable(cause error) bool {
 	var amqpErr *amqp.Error
-	if !errors.As(cause, &amqpErr) || amqpErr.Server {
+	if !errors.As(cause, &amqpErr) || amqpErr.Server { // Server is set if the error comes from the broker, not the driver
 		return false
 	}
 
@@ -59,7 +61,8 @@ func (q *subscription) isolateUndecodable(cause error) {
 	if isDedicated {
 		// Fetch the next messages one at a time. Each lost connection counts as a delivery of every prefetched message,
 		// which could exhaust the queue's delivery limit. The undecodable message was among the prefetched ones, so
-		// q.prefetchCount() single fetches are enough to reach it.
+		// q.prefetchCount() single fetches are enough to reach it. The subscription's next consumer prefetches 1 until
+		// countSingleFetch has counted q.singleFetchesLeft down to 0.
 		//
 		// Auto-delete and exclusive queues keep their prefetch count, because restoring it later requires canceling the
 		// consumer, which could delete such a queue.

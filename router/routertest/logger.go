@@ -24,8 +24,8 @@ type testLog struct {
 	t  testing.TB // nil after cleanup, because logging after the end of a test panics
 }
 
-// newLogger returns a logger that writes to t until the test's cleanup, and then drops all lines. temporary is true if
-// the harness has created the database.
+// newLogger returns a logger that writes to t until the test's cleanup, and then drops all lines. temporaryDatabase is
+// true if the harness has created the database.
 func newLogger(t testing.TB, temporaryDatabase bool) watermill.LoggerAdapter {
 	out := &testLog{t: t}
 	t.Cleanup(func() {

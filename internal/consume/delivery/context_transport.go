@@ -16,10 +16,11 @@ func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
 	return withoutTransportContext{Context: ctx, delivery: d}
 }
 
-// TransportMetadata returns the metadata entries that Watermill's subscriber decorators added,
-// encoded for storage, if a decorator read a context value set by the broker's subscriber. A retry
-// from the inbox lacks that value, so the decorators could not add the entries again. If no
-// decorator read such a value, it returns "".
+// TransportMetadata returns the metadata entries that Watermill's subscriber decorators added, encoded for storage.
+// decorated is the message's metadata after the decorators have run.
+//
+// The entries need storing only if a decorator read a context value that the broker's subscriber set. A retry from the
+// inbox lacks that value, so the decorators could not add the entries again. Otherwise the result is "".
 func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	if !d.decoratorReadTransport.Load() {
 		return ""
@@ -27,13 +28,14 @@ func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
 }
 
+// withoutTransportContext is the result of [Delivery.WithoutTransport].
 type withoutTransportContext struct {
 	context.Context
 	delivery *Delivery
 }
 
 func (c withoutTransportContext) Value(key any) any {
-	// The delivery's parent is the context in which the message arrived. A value that it lacks was added later, for
+	// c.delivery.Context is the context in which the message arrived. A value that it lacks was added later, for
 	// example by a middleware, which also runs on a retry. Watermill's router supplies its values to a retry too.
 	arrivedWithMessage := c.delivery.Context.Value(key) != nil
 	if !arrivedWithMessage || IsRouterKey(key) {

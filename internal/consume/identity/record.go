@@ -16,7 +16,9 @@ import (
 // its message. If different messages could share that ID, the row gets an ID of the form "ID#DIGEST" instead, and the
 // row's header (rowformat.Origin, in Record.Details) names the message. The package comment lists those cases.
 //
-// A key is "confirmed" if it was computed after the application's middlewares, or if there are none.
+// A key is "confirmed" if it was computed after the application's middlewares, or if there are none. The "key
+// functions" are the application's MessageID and IdempotencyKey functions. A message "enters" at the attempts stage,
+// before the application's middlewares.
 
 // Resolver computes the ID and key with which each delivery enters one middleware.Attempts. It also remembers, for each
 // consumer, whether the application's middlewares change them.
@@ -40,15 +42,15 @@ type Record struct {
 	// DigestSource is set if different messages can have the ID of Key. It is an ID that a middleware
 	// has derived from the message, or a digest of the message's content.
 	DigestSource string
-	// Changes are those of the message's consumer.
+	// Changes records whether the middlewares of the message's consumer change IDs and keys.
 	Changes *Changes
 
 	resolver *Resolver
 }
 
-// Enter returns the record of a delivery before the application's middlewares run. It also records the entry in the
-// [delivery.Delivery], which it begins if msg has none. For a retry from the inbox, it restores to msg the metadata
-// that subscriber decorators had added.
+// Enter returns the record of a delivery before the application's middlewares run. It also saves the message's UUID
+// and key at this point in the [delivery.Delivery], which it begins if msg has none. For a retry from the inbox, it
+// restores to msg the metadata that subscriber decorators had added.
 func (v *Resolver) Enter(msg *message.Message) Record {
 	d := delivery.Ensure(msg)
 	consumer := v.Consumer(msg)
@@ -78,8 +80,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		entry, keyFuncReturned = v.brokerEntryKey(d, consumer, msg)
 
 		r.Key = entry
-		// Without middlewares, the key is already final, unless IdempotencyKey has panicked or the message is
-		// undecoded.
+		// Without middlewares, the key is already final, unless IdempotencyKey has panicked or the subscriber
+		// could not decode the message.
 		r.Details.KeyConfirmed = v.HasNoMiddlewares && keyFuncReturned && delivery.UnreadableIn(d) == nil
 
 	case HasFixedKey(stored): // the key functions do not apply
@@ -98,6 +100,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		// let it replace a stored key that an earlier delivery computed after them.
 		computedAfterMiddlewares := stored.KeyConfirmed || stored.InnerID != ""
 		if !computedAfterMiddlewares {
+			// retryKey takes the keys from before and after the middlewares. They have not run, so entry serves as both.
 			const firstPart = true // no middleware has split the message yet
 			estimate := retryKey(stored, entry, entry, keyFuncReturned, firstPart)
 			r.Key.Tenant = estimate.Tenant
@@ -108,7 +111,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	d.RecordEntry(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
 	r.BeforeMiddlewares = delivery.Capture(msg)
 
-	// The usual message has nothing that withoutInvalidKey would have to check.
+	// Most messages have neither a tenant nor an idempotency key, and need no validation.
 	if r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
 		return r
 	}
@@ -145,9 +148,9 @@ func (v *Resolver) brokerEntryKey(
 func (r Record) WithKey(key inbox.Key) Record {
 	r.Key.Tenant = key.Tenant
 	r.Key.IdempotencyKey = key.IdempotencyKey
-	r.DigestSource = ""
+	r.DigestSource = "" // keeps WithRowID from adding a digest
 	r.Details.KeyConfirmed = true
-	r.Details.KeyFromMessage = false
+	r.Details.KeyFromMessage = false // applies only to an unconfirmed key
 
 	// InnerID holds the message's ID unless the row's ID already is that ID. A row with a DeliveredID has an ID that
 	// comes from a middleware or has a digest, so it always needs InnerID.
@@ -160,8 +163,8 @@ func (r Record) WithKey(key inbox.Key) Record {
 	return r.withoutInvalidKey()
 }
 
-// withoutInvalidKey clears the tenant and idempotency key if the database cannot store either of them, for
-// example because it is too long. The next delivery computes them again.
+// withoutInvalidKey clears both the tenant and the idempotency key if the database cannot store one of them, for
+// example because it is too long. It marks the key as unconfirmed, and the next delivery computes both again.
 func (r Record) withoutInvalidKey() Record {
 	invalid := inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" ||
 		inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != ""
@@ -176,7 +179,8 @@ func (r Record) withoutInvalidKey() Record {
 
 // WithGeneratedID replaces a missing or invalid ID. Deliveries with the same invalid ID get the same replacement. A
 // message without any ID gets a random one, because nothing identifies its redeliveries. The replacement lets the store
-// keep the message as a dead letter.
+// keep the message as a dead letter. It also serves as the UUID if the message has none, and the key becomes
+// unconfirmed.
 func (r Record) WithGeneratedID() Record {
 	suffix := watermill.NewULID()
 	if r.Key.MessageID != "" {
@@ -192,7 +196,7 @@ func (r Record) WithGeneratedID() Record {
 }
 
 // WithRowID returns r with the ID of the message's row. If different messages can have the ID of r, that is "ID#DIGEST",
-// with the digest of Distinction. A message that already has a row or a generated ID keeps its ID.
+// with the digest of DigestSource. A message that already has a row or a generated ID keeps its ID.
 func (r Record) WithRowID() Record {
 	if r.DigestSource != "" && r.Delivery.Stored == nil && !r.Details.GeneratedID {
 		return r.WithDigest(r.DigestSource)
@@ -208,11 +212,13 @@ func (r Record) WithRowID() Record {
 func (r Record) InSeparateRow(errIDTaken error) Record {
 	r.Details.SecondPayload = errors.Is(errIDTaken, delivery.ErrSecondPayload)
 
+	// If WithRowID adds a digest, that ID is already separate.
 	if distinct := r.WithRowID(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
 	}
 
-	// With a provisional identity, a middleware might tell two messages apart by their metadata alone.
+	// The middlewares have not confirmed the key, and might tell two messages apart by their metadata alone.
+	// ContentDigest covers both the payload and the metadata.
 	if !r.Details.KeyConfirmed {
 		return r.WithDigest(r.ContentDigest())
 	}
@@ -233,9 +239,11 @@ func (r Record) WithDigest(detail string) Record {
 	return r
 }
 
-// MessageKey returns the key of the message in the row of r, as far as it is known. It has no idempotency key unless that
-// key is confirmed. Callers use the result to ask whether the message is already processed, and an unconfirmed key
-// could match another message.
+// MessageKey returns the key of the message in the row of r, as far as it is known. It has no tenant or idempotency key
+// unless they are confirmed or fixed by the row.
+//
+// Callers use the result to ask whether the message is already processed, and an unconfirmed key could match another
+// message.
 func (r Record) MessageKey() inbox.Key {
 	r = r.WithRowID()
 	key := r.Key
@@ -266,15 +274,18 @@ func (r Record) ForDeadHook(id string) Record {
 	details := &r.Details
 	details.RowID = row
 	details.MessageID = id
+
+	// If the middlewares are known to leave keys unchanged, the store can deduplicate the hook under an unconfirmed key.
 	details.KeysStable = r.resolver.HasNoMiddlewares || (r.Changes.KeyUnchanged.Load() && !r.Changes.KeyChanged.Load())
 
-	// The hook may already have committed under another ID of the same message, which the store must check too. That is
-	// the row's ID if it differs from id. Otherwise, if the row's ID comes from a middleware, it is the "ID#DIGEST"
-	// under which an earlier release, with row format 2, stored the same message.
+	// The hook may already have committed under another ID of the same message. The store checks FormerID too, and
+	// then does not run the hook again.
 	switch {
 	case id != row:
 		details.FormerID = row
 	case details.InnerID == row:
+		// The row's ID comes from a middleware. An earlier release, with row format 2, stored such a message under its
+		// delivered ID plus a digest of the middleware's ID.
 		details.FormerID = appendDigest(r.Delivery.Entry().Key.MessageID, row)
 	}
 

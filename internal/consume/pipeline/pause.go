@@ -85,7 +85,8 @@ func (p *Pause) runUnlessPaused(
 			return produced, err
 		}
 
-		// An inner stage has found a pause. The message starts over, with the context that it had here.
+		// An inner stage has found a pause, so store or hold the message. The inner stages may have replaced its
+		// context, and must start from the original one when they run again.
 		paused = true
 		msg.SetContext(ctx)
 	}
@@ -108,14 +109,15 @@ func (p *Pause) storeOrHold(
 
 	plan := p.planFor(msg)
 
-	// Rescue marks a message near the broker's delivery limit. A nack could drop it, so it is stored whatever the plan
-	// says.
+	// Near the broker's delivery limit, a nack could drop the message, so it is stored whatever the plan says.
 	if (plan.Store || d.NearDeliveryLimit) && tryStore() {
 		return true, nil
 	}
 
 	if resumed := p.awaitResume(ctx, consumer, arrived, plan); resumed {
-		d.DeadlineShortened.Store(true) // the wait has used part of the ack deadline
+		// The wait has used part of the ack deadline. If the handler then misses that deadline, the flag keeps the
+		// failure from counting as an attempt.
+		d.DeadlineShortened.Store(true)
 		return false, nil
 	}
 
@@ -125,6 +127,7 @@ func (p *Pause) storeOrHold(
 		return true, nil
 	}
 
+	// A nack would discard the message. Storing it can break the order, so that is logged.
 	if plan.StoreBeforeNack && tryStore() {
 		logPausedStored.Log(p.Logger, watermill.LogFields{
 			"consumer":     consumer,
@@ -149,8 +152,8 @@ func (p *Pause) planFor(msg *message.Message) PausePlan {
 	}
 
 	// A message from the inbox is already stored, so a nack only releases its lease. But the subscriber's list of
-	// paused consumers can be up to MaxAge old, and it would claim the message again immediately. Holding the message
-	// for that long prevents a busy loop.
+	// paused consumers can be up to MaxAge old, so the subscriber could claim the message again immediately. Holding
+	// the message for that long prevents a busy loop. No broker can drop it, so awaitResume need not warn.
 	return PausePlan{HoldLimit: pauses.MaxAge, BrokerRetainsMessage: true}
 }
 
@@ -161,7 +164,8 @@ var errStillPaused = fmt.Errorf("%w: %w", delivery.ErrPaused, context.Canceled)
 // from arrived, when the delivery reached the pause stage. If the broker could drop a held message, awaitResume also
 // logs a warning, once per consumer.
 func (p *Pause) awaitResume(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
-	// Only package routertest sets a Step. It keeps the nacked message until the pause ends, so nothing waits here.
+	// Only package routertest sets a Step. Its harness retains the nacked message until the pause ends, so the delivery
+	// need not wait.
 	if testhook.In[testhook.Step](ctx) != nil {
 		return false
 	}

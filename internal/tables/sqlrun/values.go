@@ -19,13 +19,14 @@ func JSON(value any) string {
 	return string(text)
 }
 
-// Column converts a row that has one column.
+// Column returns the value of a row that has one column. It can serve as the convert argument of [All].
 func Column[T any](scan Scan) (value T, err error) {
 	err = scan(&value)
 	return value, err
 }
 
-// All runs a statement in the transaction of ctx, and returns its converted rows.
+// All runs a statement in the transaction of ctx, and returns the result of convert for each row. After an error,
+// the slice is incomplete, and can end with the result of the failed conversion.
 func All[T any](
 	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error),
 ) (all []T, err error) {
@@ -37,7 +38,8 @@ func All[T any](
 	return all, err
 }
 
-// AllInNewTx is like [All], in a new transaction; see [Runner.InNewTx]. If it fails, it discards the rows that it has read.
+// AllInNewTx is like [All], in a new transaction; see [Runner.InNewTx]. If it fails, it returns no rows. For
+// [NoStatement], it begins no transaction, and returns neither rows nor an error.
 func AllInNewTx[T any](
 	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option,
 ) (all []T, err error) {

@@ -6,8 +6,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// HasThrottleTables reports whether "migrate throttle" was applied. It needs no privileges on the
-// throttle tables.
+// HasThrottleTables reports whether the command "migrate throttle" has created the tables of package router/throttle.
+// It needs no privileges on those tables.
 func (db *DB) HasThrottleTables(ctx context.Context) (exists bool, err error) {
 	names := db.Dialect.Names()
 	table := names.Stored + "_throttles"
@@ -19,7 +19,7 @@ func (db *DB) HasThrottleTables(ctx context.Context) (exists bool, err error) {
 		err = db.QueryRowContext(ctx, query, table, names.Schema).Scan(&exists)
 
 	// MySQL hides a table from a user without privileges on it. "migrate throttle" also adds the index _tenant_due to
-	// inbox_stored, which such a user can see, so that index counts as evidence too.
+	// inbox_stored. Such a user can see that index, so the query accepts either the table or the index.
 	case dialect.MySQL.Name:
 		err = db.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.statistics
 			WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND (table_name = ? OR table_name = ? AND index_name = ?)`,

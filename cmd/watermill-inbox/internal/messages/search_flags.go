@@ -13,7 +13,7 @@ const (
 	ignoreCaseFlag = "ignore-case"
 )
 
-// searchHelp ends the help of both lists.
+// searchHelp ends the help text of the commands that list inbox and outbox messages.
 const searchHelp = `
 
 --payload-contains and --metadata search the stored messages that the state and the other filters
@@ -39,7 +39,7 @@ func (t *searchText) Set(text string) error {
 	return nil
 }
 
-// String hides the text from the audit line.
+// String hides the text, because the audit line, which records a command on standard error, prints the flags' values.
 func (t *searchText) String() string {
 	if len(*t) == 0 {
 		return ""
@@ -68,7 +68,7 @@ func (t *searchText) parse(flag string) (string, error) {
 
 // IsSearchFlag reports whether a flag of cmd takes search text. Package main leaves such text as typed, because
 // removing a carriage return would change what the search matches. The edit command also has a --metadata flag,
-// which does not search; the command is recognized by its lack of --payload-contains.
+// which does not search, so only the flags of a command with --payload-contains count.
 func IsSearchFlag(cmd *cobra.Command, flag string) bool {
 	return (flag == payloadFlag || flag == metadataFlag) && cmd.Flag(payloadFlag) != nil
 }
@@ -113,6 +113,6 @@ func addSearchFlags(cmd *cobra.Command) *search.Query {
 // searchKind says whether the search of cmd is exact or ignores letter case. The description of the filters shows
 // that in place of the hidden text.
 func searchKind(cmd *cobra.Command) string {
-	ignoreCase, _ := cmd.Flags().GetBool(ignoreCaseFlag) // defined with the search flags
+	ignoreCase, _ := cmd.Flags().GetBool(ignoreCaseFlag) // fails only if cmd has no search flags
 	return search.Query{IgnoreCase: ignoreCase}.Kind()
 }
