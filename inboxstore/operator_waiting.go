@@ -109,6 +109,8 @@ func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	e.OrderingKey = deref(ordering)
 	e.ContentType = deref(ctype)
 	e.Source = deref(source)
+
+	// The statement does not return the queue. Either name will do, because both queues use the same metadata header.
 	e.Message = displayedMessage(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
 
 	// A message with an ordering key but no error was stored only to wait for an earlier message. CanBlock excludes

@@ -149,7 +149,7 @@ func (e *ackDeadlineTracker) unregister() {
 }
 
 // setStoringFailure records whether this delivery is storing its failure. If it is, a redelivery in
-// awaitEarlierDelivery waits for it without a time limit.
+// awaitEarlierDelivery keeps waiting beyond its usual limit.
 func (e *ackDeadlineTracker) setStoringFailure(storing bool) {
 	if e.timed != nil {
 		e.timed.storingFailure.Store(storing)
