@@ -192,10 +192,10 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 // is omitted.
 //
 // The arguments describe the message for f's consumer:
-//   - handled: it is processed.
+//   - processed: its inbox row shows it as processed.
 //   - running: one of its rows has a lease.
 //   - reported: Find has already reported a state for it from another row.
-func (f fact) reportedState(handled, running, reported bool) inbox.State {
+func (f fact) reportedState(processed, running, reported bool) inbox.State {
 	switch {
 	case f.isOriginal:
 		return inbox.StateEdited
@@ -203,7 +203,7 @@ func (f fact) reportedState(handled, running, reported bool) inbox.State {
 		return inbox.StateHandled
 	case f.table == tableInbox && f.state == inboxLeased:
 		return inbox.StateRunning
-	case f.table == tableInbox, handled:
+	case f.table == tableInbox, processed:
 		return ""
 	case f.table == tableFailures && !reported:
 		return inbox.StateFailing

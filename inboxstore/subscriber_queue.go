@@ -202,19 +202,19 @@ func filterLostLeases(err error, lost func(outboxstore.Lease) bool) error {
 		return err
 	}
 
-	left := *e
-	left.Lost = nil
+	filtered := *e
+	filtered.Lost = nil
 	for _, l := range e.Lost {
 		if lost(l) {
-			left.Lost = append(left.Lost, l)
+			filtered.Lost = append(filtered.Lost, l)
 		}
 	}
 
-	if len(left.Lost) == 0 {
+	if len(filtered.Lost) == 0 {
 		return nil
 	}
 
-	return &left
+	return &filtered
 }
 
 // Claim leases due messages. In a database, it adds a suffix to the lease's owner that means "not started", so
@@ -307,7 +307,8 @@ func (q pausableQueue) Claim(ctx context.Context, request outboxstore.ClaimReque
 		return nil, nil
 	}
 
-	resumed := q.pauses.WaitForResume(ctx, q.consumer, nil)
+	var noEndingSignal <-chan struct{}
+	resumed := q.pauses.WaitForResume(ctx, q.consumer, noEndingSignal)
 
 	// This call returns no messages, so the wake-up makes the forwarder claim again without waiting for its next poll.
 	if resumed {

@@ -281,15 +281,16 @@ func (r *txRunner) runInTx(ctx context.Context) (err error) {
 	// which counts as an attempt, whereas errTooLateToStart does not. The deferred call tells startGuard how long the
 	// run took.
 	deadline, hasDeadline := deadlineOf(ctx, r.msg)
-	if hasDeadline && r.runsHandler && r.runs == 0 {
-		queued := r.beganAt
+	isFirstRunOfHandler := r.runsHandler && r.runs == 0
+	if hasDeadline && isFirstRunOfHandler {
+		waitingSince := r.beganAt
 		if r.member != nil {
-			queued = r.member.queuedAt
+			waitingSince = r.member.queuedAt
 		}
-		if r.startGuard.isTooLate(r.msg.UUID, queued, deadline) {
+		if r.startGuard.isTooLate(r.msg.UUID, waitingSince, deadline) {
 			return errTooLateToStart
 		}
-		defer r.startGuard.recordRun(r.msg.UUID, queued, time.Now(), deadline)
+		defer r.startGuard.recordRun(r.msg.UUID, waitingSince, time.Now(), deadline)
 	}
 
 	r.runs++

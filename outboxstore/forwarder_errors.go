@@ -51,30 +51,30 @@ func newPublishErrorSaver(work *uow.UnitOfWork, logger watermill.LoggerAdapter) 
 
 // add buffers the publish error of row c, and wakes the goroutine that saves it. It skips a row that has been rejected
 // before, because FailureGroups already reports that row with the error of its rejection.
-func (l *publishErrorSaver) add(c Claimed, err error) {
-	if l == nil || c.Rejections > 0 {
+func (s *publishErrorSaver) add(c Claimed, err error) {
+	if s == nil || c.Rejections > 0 {
 		return
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	if l.unsaved == nil {
-		l.unsaved = map[int64]activity.PublishError{}
+	if s.unsaved == nil {
+		s.unsaved = map[int64]activity.PublishError{}
 	}
 
 	// Limit the buffer during a large outage. An unfiltered FailureGroups call reads no more rows than this anyway.
-	if len(l.unsaved) < FailuresRead {
+	if len(s.unsaved) < FailuresRead {
 		text := cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error")
-		l.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}
+		s.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}
 	}
 
-	l.errorsAdded.signal()
+	s.errorsAdded.signal()
 }
 
 // start saves errors in the background until stop is called. stop saves the remaining ones.
-func (l *publishErrorSaver) start(ctx context.Context) (stop func()) {
-	if l == nil {
+func (s *publishErrorSaver) start(ctx context.Context) (stop func()) {
+	if s == nil {
 		return func() {}
 	}
 
@@ -85,14 +85,14 @@ func (l *publishErrorSaver) start(ctx context.Context) (stop func()) {
 	saving.Go(func() {
 		for ctx.Err() == nil {
 			select {
-			case <-l.errorsAdded:
+			case <-s.errorsAdded:
 				timeutil.Sleep(ctx, errorSaveDelay)
 			case <-ctx.Done():
 			}
-			l.save(ctx)
+			s.save(ctx)
 		}
 
-		l.save(ctx) // for errors that were added during the previous save
+		s.save(ctx) // for errors that were added during the previous save
 	})
 
 	return func() {
@@ -111,15 +111,15 @@ func (l *publishErrorSaver) start(ctx context.Context) (stop func()) {
 
 // save empties the buffer and writes its errors to outbox_messages_errors, even if ctx is canceled. After a failed
 // write, it drops the rest.
-func (l *publishErrorSaver) save(ctx context.Context) {
-	if l == nil {
+func (s *publishErrorSaver) save(ctx context.Context) {
+	if s == nil {
 		return
 	}
 
-	l.mu.Lock()
-	unsaved := l.unsaved
-	l.unsaved = nil
-	l.mu.Unlock()
+	s.mu.Lock()
+	unsaved := s.unsaved
+	s.unsaved = nil
+	s.mu.Unlock()
 
 	if len(unsaved) == 0 {
 		return
@@ -136,12 +136,12 @@ func (l *publishErrorSaver) save(ctx context.Context) {
 	})
 
 	for chunk := range slices.Chunk(sorted, errorsPerStatement) {
-		err := l.table.Record(ctx, chunk)
+		err := s.table.Record(ctx, chunk)
 		if errors.Is(err, errors.ErrUnsupported) { // the table is optional, so its absence deserves no warning
 			return
 		}
 		if err != nil {
-			l.warnOnce.Do(func() { logErrorsNotSaved.Log(l.logger, err, nil) })
+			s.warnOnce.Do(func() { logErrorsNotSaved.Log(s.logger, err, nil) })
 			return
 		}
 	}

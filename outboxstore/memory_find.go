@@ -30,11 +30,11 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		e := row.envelope
 
 		// A lookup names either a message ID, on any topic, or a tenant's idempotency key. Uncommitted rows are hidden.
-		named := e.Message.UUID == l.MessageID
+		matchesLookup := e.Message.UUID == l.MessageID
 		if l.MessageID == "" {
-			named = e.IdempotencyKey == l.IdempotencyKey && e.Tenant == l.Tenant
+			matchesLookup = e.IdempotencyKey == l.IdempotencyKey && e.Tenant == l.Tenant
 		}
-		if row.openTx != nil || !named {
+		if row.openTx != nil || !matchesLookup {
 			continue
 		}
 

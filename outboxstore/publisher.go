@@ -71,7 +71,8 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // Stage inserts messages into the outbox in the unit of work of ctx, ignoring any unit of work in
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	envelopes := envelopesOf(topic, messages, nil)
+	var noDescribeFuncs []func(*Envelope)
+	envelopes := envelopesOf(topic, messages, noDescribeFuncs)
 
 	// In a shared transaction, the handlers of several messages run in one transaction, and the library passes an
 	// [output.Context]. If that context names this outbox, buffer the messages, so that those of all handlers are

@@ -270,23 +270,23 @@ func (m *member) seekAfterLoss(number int32, a *assignment, offset int64, cause 
 func (m *member) decodeAndSchedule(batch fetchedBatch) (size int) {
 	now := time.Now()
 	records := make([]*record, 0, len(batch.records))
-	for _, f := range batch.records {
+	for _, fetched := range batch.records {
 		// The unmarshaler can be slow, so stop as soon as the partition is released.
 		if batch.ctx.Err() != nil {
 			return size
 		}
 
 		// A transaction marker is not delivered. It only advances the position.
-		if f.Attrs.IsControl() {
+		if fetched.Attrs.IsControl() {
 			continue
 		}
 
-		r := m.decode(f)
+		r := m.decode(fetched)
 
 		// The record existed when fetching began, so a previous owner may have handled it without committing. Kafka
 		// has no flag for a redelivery, so the router gets this hint instead.
-		r.mayBeRedelivery = f.Offset < batch.watermarkAtFirstFetch
-		r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
+		r.mayBeRedelivery = fetched.Offset < batch.watermarkAtFirstFetch
+		r.position = kgo.EpochOffset{Epoch: fetched.LeaderEpoch, Offset: fetched.Offset}
 		r.arrivedAt = now
 
 		size += r.size

@@ -168,9 +168,9 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 //
 // The URL parameter connection_timeout, in milliseconds, replaces the default. The default is nodeTimeout if there
 // are other nodes to try, and otherwise the write timeout.
-func (c *connection) dialTimeout(n node, customDial bool) time.Duration {
+func (c *connection) dialTimeout(n node, hasCustomDial bool) time.Duration {
 	switch {
-	case customDial && !c.hasSeveralNodes:
+	case hasCustomDial && !c.hasSeveralNodes:
 		return 0 // the function may try several nodes itself
 	case n.uri.ConnectionTimeout > 0:
 		return time.Duration(n.uri.ConnectionTimeout) * time.Millisecond

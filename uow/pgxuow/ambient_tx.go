@@ -170,8 +170,8 @@ func (s scopeExecutor) Commit(ctx context.Context) error {
 
 	// A statement in the savepoint has failed earlier, so the server has rejected RELEASE. Return the error that pgx
 	// returns for the commit of an aborted transaction.
-	var answer *pgconn.PgError
-	if errors.As(err, &answer) && answer.Code == inFailedTransaction {
+	var serverErr *pgconn.PgError
+	if errors.As(err, &serverErr) && serverErr.Code == inFailedTransaction {
 		return pgx.ErrTxCommitRollback
 	}
 

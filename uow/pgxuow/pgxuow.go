@@ -169,8 +169,8 @@ func pgxTxOptions(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 // beginError returns the error for a transaction that could not begin. That is ctx.Err() if ctx is canceled. Otherwise
 // it is err, marked as a broken connection unless the server or a [Guard] has rejected the call.
 func beginError(ctx context.Context, err error) error {
-	if ended := ctx.Err(); ended != nil {
-		return ended
+	if ctxErr := ctx.Err(); ctxErr != nil {
+		return ctxErr
 	}
 	if errors.Is(err, uow.ErrLostContext) { // from Guard
 		return err
@@ -184,8 +184,8 @@ func asBadConn(err error) error {
 	if err == nil {
 		return nil
 	}
-	var answer *pgconn.PgError
-	if errors.As(err, &answer) || errors.Is(err, pgx.ErrTxCommitRollback) || errors.Is(err, pgx.ErrTxClosed) {
+	var serverErr *pgconn.PgError
+	if errors.As(err, &serverErr) || errors.Is(err, pgx.ErrTxCommitRollback) || errors.Is(err, pgx.ErrTxClosed) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", driver.ErrBadConn, err)

@@ -21,12 +21,12 @@ import (
 // these names in its warning about that.
 func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
 	messageDir := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer()))
-	builtIn := messageDir + "/router/middleware"
+	builtInDir := messageDir + "/router/middleware"
 
 	// The middlewares that could be read are returned together with an error.
 	list, err := readMiddlewares(router, handler)
 	for _, f := range list {
-		if f != nil && !isBuiltIn(f, builtIn) {
+		if f != nil && !isBuiltIn(f, builtInDir) {
 			names = append(names, describeFunc(f))
 		}
 	}
@@ -71,8 +71,8 @@ func readMiddlewares(router any, handler string) (functions []*runtime.Func, err
 		r.root = list.Index(i) // the following paths start at this element
 		fn := r.fieldOfKind("Handler", reflect.Func)
 		owner := r.string("HandlerName")
-		forAll := r.bool("IsRouterLevel")
-		if fn.IsValid() && (forAll || owner == handler) {
+		isRouterLevel := r.bool("IsRouterLevel")
+		if fn.IsValid() && (isRouterLevel || owner == handler) {
 			functions = append(functions, runtime.FuncForPC(fn.Pointer()))
 		}
 	}

@@ -11,14 +11,14 @@ import (
 // It is for work that should finish although its caller was canceled, but that must not wait indefinitely. Call the
 // returned function when that work ends.
 func WithGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
-	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	graceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		// AfterFunc runs this in its own goroutine. The sleep ends early if the work ends, which cancels late.
-		Sleep(late, grace)
+		// AfterFunc runs this in its own goroutine. The sleep ends early if the work ends, which cancels graceCtx.
+		Sleep(graceCtx, grace)
 		cancel()
 	})
 
-	return late, func() {
+	return graceCtx, func() {
 		stop()
 		cancel()
 	}

@@ -96,23 +96,28 @@ func MayBeRedundantRow(s *delivery.Stored) bool {
 // change of its ID. A broker's message was still provisional when the doubtful copy arrived, so a final identity also
 // shows that it has run since. stored.Message is nil if there is no such row.
 func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
-	final := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
-	return stored.Message != nil && final && d.PartIDs() == nil && sameMessage(d, stored)
+	identityIsFinal := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
+	if stored.Message == nil || !identityIsFinal {
+		return false
+	}
+
+	wasSplit := d.PartIDs() != nil
+	return !wasSplit && sameMessage(d, stored)
 }
 
 // mayGetDifferentIDs reports whether the middlewares could give the two copies different IDs.
-func mayGetDifferentIDs(a, b Copy, ids delivery.IDStability) bool {
+func mayGetDifferentIDs(stored, delivered Copy, ids delivery.IDStability) bool {
 	// A row whose ID has a digest already belongs to one particular message.
-	if _, hasDigest := CutDigest(a.Key.MessageID); hasDigest && a.GeneratedID {
+	if _, hasDigest := CutDigest(stored.Key.MessageID); hasDigest && stored.GeneratedID {
 		return false
 	}
 
 	switch {
-	case a.hasFinalID() && b.hasFinalID():
-		return MessageIDOfRow(a.Key.MessageID, a.Origin) != MessageIDOfRow(b.Key.MessageID, b.Origin)
-	case a.hasFinalID() || b.hasFinalID():
+	case stored.hasFinalID() && delivered.hasFinalID():
+		return MessageIDOfRow(stored.Key.MessageID, stored.Origin) != MessageIDOfRow(delivered.Key.MessageID, delivered.Origin)
+	case stored.hasFinalID() || delivered.hasFinalID():
 		// One copy has passed the middlewares, so assume a difference only if they have changed an ID.
-		return ids == delivery.IDsChanged || a.InnerID != "" || b.InnerID != ""
+		return ids == delivery.IDsChanged || stored.InnerID != "" || delivered.InnerID != ""
 	}
 
 	// Neither copy has passed the middlewares, so assume a difference unless they are known to keep IDs.

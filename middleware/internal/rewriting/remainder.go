@@ -135,7 +135,7 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 // the same transaction stores the remainder, because a crash would otherwise lose the later parts.
 func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerFunc {
 	d := w.Entered.Delivery
-	row := idOnlyKey(w.Entered.Key)
+	deliveredRowKey := idOnlyKey(w.Entered.Key)
 
 	// Another process may have marked the consumer, so read the mark from the store if that is due.
 	w.RefreshMark()
@@ -144,8 +144,8 @@ func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerF
 		// BeforeCommit runs in the transaction of each part that has succeeded. It holds a single function, so keep
 		// must call the one that an outer stage has set, and that function is restored afterward.
 		outer := d.BeforeCommit.Load()
-		keep := func(ctx context.Context, key inbox.Key) error {
-			if idOnlyKey(key) == row && w.isMarkedSplitting() {
+		beforeCommit := func(ctx context.Context, key inbox.Key) error {
+			if idOnlyKey(key) == deliveredRowKey && w.isMarkedSplitting() {
 				err := w.storeRemainder(ctx)
 
 				// The error does not fail the part if the write is needless, or if the handler has ended the
@@ -161,7 +161,7 @@ func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerF
 
 			return (*outer)(ctx, key)
 		}
-		previous := d.BeforeCommit.Swap(&keep)
+		previous := d.BeforeCommit.Swap(&beforeCommit)
 		defer d.BeforeCommit.Store(previous)
 
 		produced, err := next(msg)
