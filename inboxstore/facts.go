@@ -37,6 +37,8 @@ func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
 		findCopies:       db.FirstAvailable("find_copies"),
 		errNoMessageRows: errUnlessSupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
 	}
+
+	// reused_queues only lists the queues in which find_reused then searches, so it is useless without that statement.
 	if db.Has("find_reused") {
 		s.reusedQueues = db.FirstAvailable("reused_queues")
 	}
@@ -55,10 +57,10 @@ const (
 type fact struct {
 	table string // tableInbox, tableStored or tableFailures
 	queue string // the consumer, or one of its queues
-	state string
+	state string // such as inboxLeased or storedLeased; the tables share no values, and a failure count has ""
 	inbox.Finding
-	isOriginal     bool // the row is the saved original of an edited message
-	at, finishedAt time.Time
+	isOriginal     bool             // the row is the saved original of an edited message
+	at, finishedAt time.Time        // at is when an inbox row was recorded, a stored row is due, or the message last failed
 	canceledAt     time.Time        // zero unless the row is marked as canceled
 	origin         rowformat.Origin // Store sets it only for a row that it has locked
 }
@@ -104,6 +106,8 @@ func (rows facts) parseQueueNames() {
 // Erased flag. The finding of a canceled message is replaced by that of its stored row.
 func (rows facts) applyMarks(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
+		// Look for the row that can carry a mark: the processed row in the queue of accepted messages, which has the
+		// consumer's own name.
 		j := slices.IndexFunc(rows, func(f fact) bool {
 			return f.queue == finding.Consumer && f.state == storedProcessed
 		})
@@ -122,7 +126,7 @@ func (rows facts) applyMarks(found []inbox.Finding) []inbox.Finding {
 			found[i] = row.Finding
 			found[i].State = inbox.StateCanceled
 			found[i].At = row.canceledAt
-			if row.isStripped() { // there is no message to read
+			if row.isStripped() { // its content is deleted, so report no row number from which to read it
 				found[i].Seq = 0
 			}
 		}
@@ -163,8 +167,9 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 				continue
 			}
 
-			// A dead hook records its commit as an inbox row under a separate consumer name.
-			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
+			// A dead hook records its commit as an inbox row under a separate consumer name. Among the findings of all
+			// consumers, that row would wrongly suggest that the message is processed.
+			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) {
 				continue
 			}
 
@@ -176,6 +181,7 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 				reported[f.Consumer] = true
 			}
 
+			// A dead or processed message reports when it finished. The original of an edit keeps f.at.
 			f.At = f.at
 			if f.state == storedDead || (f.state == storedProcessed && !f.isOriginal) {
 				f.At = f.finishedAt
@@ -204,6 +210,7 @@ func (f fact) reportedState(processed, running, reported bool) inbox.State {
 	case f.table == tableInbox && f.state == inboxLeased:
 		return inbox.StateRunning
 	case f.table == tableInbox, processed:
+		// The stored row describes an accepted message, and the inbox row describes a processed one.
 		return ""
 	case f.table == tableFailures && !reported:
 		return inbox.StateFailing
@@ -275,6 +282,8 @@ func (rows facts) loadMarks(ctx context.Context, tx optional.Tx) error {
 		}
 	}
 
+	// The statement returns, for each of these rows that has a mark: its number, the time of its cancellation or NULL,
+	// and 1 if it is erased.
 	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq, erased int64
 		var canceled storage.Time

@@ -93,7 +93,8 @@ const (
 	withoutPayload = false
 )
 
-// Arguments with which the statements list_dead and list_postponed read a single row, without a filter.
+// Arguments with which callers in other files make the statements list_dead and list_postponed read a single row,
+// without a filter.
 const (
 	anyConsumer = ""
 	anyTopic    = ""
@@ -177,8 +178,8 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 	e.OccurredAt = occurred.UTC()
 	row.DiedAt = died.UTC()
 
-	// ReadEdited scans the original of an edited message, whose consumer column has a suffix. Decoding the metadata
-	// needs the name without it.
+	// ReadEdited also uses this function, for the original of an edited message. That row's consumer column has a
+	// suffix, and decoding the metadata needs the name without it. ParseOriginal leaves any other name unchanged.
 	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
 	e.Message = displayedMessage(consumer, id, payload, metadata)
 
@@ -299,8 +300,9 @@ func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed,
 // it changed.
 type pageOperation func(ctx context.Context, seqs []int64) (consumers []string, err error)
 
-// changeInPages runs an operation on the given rows, in transactions of at most MaxPage rows. It
-// returns the consumers whose rows were changed.
+// changeInPages runs an operation on the given rows, in transactions of at most MaxPage rows, and in the order of their
+// numbers. It returns the consumers whose rows were changed. After an error, the results cover the transactions that
+// have committed, and a consumer can be listed more than once.
 func (s *sqlOperator) changeInPages(
 	ctx context.Context,
 	seqs []int64,

@@ -9,11 +9,12 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
-// This file decides what an erasure does to one message, without changing anything. It removes the content of
-// stored rows, cancels a message that is unfinished or dead, and deletes error texts. Each erased message also gets
-// a mark, so that ForgetProcessed keeps its inbox row and a rebuild cannot write the data again. A mark belongs to
-// a row in the consumer's main queue, the one for accepted messages, so a message without such a row needs a new
-// one.
+// This file decides what an erasure does to one message, without changing anything. An erasure removes the content of
+// stored rows, cancels a message that is unfinished or dead, and deletes error texts.
+//
+// Each erased message also gets a mark, so that ForgetProcessed keeps its inbox row. Otherwise an application that
+// forgets its processed messages in order to handle them again would write the erased data again. A mark belongs to a
+// row in the consumer's main queue, the one for accepted messages, so a message without such a row needs a new one.
 
 // erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
 // share it, and a dry run reports its counts.
@@ -26,7 +27,9 @@ type erasePlan struct {
 	tenant              string  // the message's tenant, if known
 	counts              inbox.EraseResult
 
-	unverified bool // the message is not selected, but may be a copy of the tenant's outbox message
+	// unverified is set if the message is not selected, but may be a copy of the tenant's outbox message. The eraser
+	// sets it after planErasure, and lists such messages for the operator.
+	unverified bool
 }
 
 // planErasure returns what e does to c, one consumer's rows of one message. attempts holds the number of errors in
@@ -36,6 +39,7 @@ type erasePlan struct {
 // Such a row is selected together with the message's other rows. Rows of another tenant are never
 // selected: two tenants can use one message ID, if the first message is dead.
 func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p erasePlan) {
+	// The eraser reads messageExists to tell a message with nothing to erase from one that its transaction cannot see.
 	p.messageExists = c.inboxRow != nil || len(c.stored) > 0
 
 	// The first row that names a tenant decides whose message this is. The inbox row comes
@@ -49,6 +53,8 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		return p
 	}
 
+	// selects reports whether e covers a row or an error of that tenant. p.tenant becomes the message's own tenant,
+	// which can differ from that of e.
 	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
 	p.tenant = e.Tenant
 	if len(withTenant) > 0 {
@@ -96,6 +102,7 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		!rowformat.IsDeadHookConsumer(c.consumer) &&
 		!slices.ContainsFunc(c.stored, remainsInMainQueue)
 
+	// A failure count holds the text of the last error, so deleting it counts as one erased error.
 	p.counts.Messages = len(p.rows)
 	p.deletesFailureCount = c.failure != nil && selects(p.tenant)
 	if p.deletesFailureCount {
@@ -104,7 +111,9 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 
 	if p.cancels {
 		p.counts.Canceled = 1
-		if !slices.Contains(p.rows, current) { // only the broker has the message
+
+		// If no selected row represents the message, as when only the broker has it, it has not been counted above.
+		if !slices.Contains(p.rows, current) {
 			p.counts.Messages++
 		}
 	}

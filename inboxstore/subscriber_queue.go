@@ -101,10 +101,10 @@ func writeBack[T any](
 	}
 	s.mu.Unlock()
 
-	// Finishing a message can unblock the next one with the same ordering key. That message can be
-	// in the consumer's other queue (accepted messages or retries), so wake that queue too. After a delayed
-	// message, both queues are woken. Other ordered messages are ordinary traffic, so wakeBlocked first checks
-	// whether the retry queue has anything to unblock.
+	// Finishing a message can unblock the next one with the same ordering key. That message can be in the consumer's
+	// other queue (accepted messages or retries), whose forwarder must be woken. If a finished message was a retry or
+	// had failed before, both queues are woken. Other ordered messages are ordinary traffic, so wakeBlocked first
+	// checks whether the retry queue has anything to unblock.
 	if s.retries != nil {
 		if anyOrderedRetry {
 			s.store.listeners.wakeUnblocked(s.retries.consumer)
@@ -125,9 +125,11 @@ func (s *trackedQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	})
 }
 
-// Release is like [outboxstore.Store.Release], but skips messages that are already stored as
-// processed, retrying or dead. A message that a shutdown has interrupted becomes due now. Otherwise it
-// would stay the oldest, and could hang again before any other message runs.
+// Release is like [outboxstore.Store.Release], but skips messages that are already stored as processed, retrying or
+// dead.
+//
+// If a shutdown has interrupted a message's handler, Release moves the message's due time to now. With its old due
+// time, the message would be claimed first again, and could hang again before any other message runs.
 func (s *trackedQueue) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
 	leaseOf := func(r outboxstore.Release) outboxstore.Lease { return r.Lease }
 
@@ -141,22 +143,25 @@ func (s *trackedQueue) Release(ctx context.Context, releases []outboxstore.Relea
 	})
 }
 
-// Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as
-// processed, retrying or dead. A message that was nacked after its handler's transaction committed
-// stays processed.
+// Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as processed, retrying or dead.
+// A message that was nacked after its handler's transaction committed stays processed. A message that could not be
+// decoded is marked as dead.
 func (s *trackedQueue) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	leaseOf := func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease }
 
 	return writeBack(ctx, s, rejections, leaseOf, func(left []outboxstore.Rejection) (int, error) {
+		// The options in ctx are meant for the queue's Reject, and must not apply to the inbox's own writes.
 		others := s.buryUndecodable(storage.WithoutOptions(ctx), left)
 		n, err := s.Source.Reject(ctx, others)
 		return n + len(left) - len(others), err
 	})
 }
 
-// Renew extends the leases of messages. It skips a message whose result is already stored, or whose
-// row a handler's transaction has locked. A row that gets locked during the call is not reported as
-// a lost lease, because the lock keeps other subscribers from claiming it.
+// Renew extends the leases of messages. It skips a message whose result is already stored, or whose row a handler's
+// transaction has locked. A row that gets locked during the call is not reported as a lost lease, because the lock
+// keeps other subscribers from claiming it.
+//
+// Renew also records the new expiry times in s.claims, and signals the handlers in leased mode whose leases are lost.
 func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
 	var toRenew []outboxstore.Lease
 	fencesBefore := map[outboxstore.Lease]int{} // how often each row had been fenced before the renewal
@@ -237,9 +242,10 @@ func (s *trackedQueue) Claim(ctx context.Context, request outboxstore.ClaimReque
 // undecodableDelay is the backoff of an undecodable message that could not be marked as dead.
 const undecodableDelay = time.Minute
 
-// buryUndecodable marks messages as dead if their row could not be decoded, and returns the
-// remaining rejections. The forwarder identifies such a row by allowing it only one rejection
-// (Allowed == 1).
+// buryUndecodable marks messages as dead if their row could not be decoded, and returns the remaining rejections. The
+// forwarder sets Allowed, the number of rejections at which a row becomes dead, to 1 for such a row. Every other
+// rejection of an inbox queue has a far higher limit. If marking a message fails, its rejection is returned too, with
+// that error and undecodableDelay.
 //
 // The queue's Reject method cannot do this, because it does not delete the message's inbox row.
 func (s *trackedQueue) buryUndecodable(
@@ -287,14 +293,14 @@ type pausableQueue struct {
 	pauses   *pauses.Cache
 }
 
-// Subscribed tells the forwarder to cancel a delivery's context when [deliverer.deliver] returns, and to leave
-// setting the message's context to that function.
+// Subscribed is a marker method that is never called. Its presence tells the forwarder to cancel a delivery's context
+// when [deliverer.deliver] returns, and to leave setting the message's context to that function.
 func (pausableQueue) Subscribed() {}
 
-// Claim leases due messages. During a pause, it waits for the resume and returns no messages,
-// because the caller measures their leases from the start of the call.
+// Claim leases due messages. During a pause, it waits for the resume and then returns no messages. The forwarder
+// measures a lease from the start of the call, so a lease that was taken after the wait could look expired.
 func (q pausableQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	// Verify would query in a transaction that ctx carries, which Detach removes.
+	// PausedInTransaction would query in a transaction that ctx carries, which Detach removes.
 	paused, err := q.pauses.PausedInTransaction(uow.Detach(ctx), q.consumer)
 	if err != nil {
 		return nil, err

@@ -141,6 +141,8 @@ func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
 // queue counts as part of the wait for that transaction.
 func (u *unitOfWork) separateTxHandler(next message.HandlerFunc) func(*member) ([]*message.Message, error) {
 	return func(m *member) ([]*message.Message, error) {
+		// A shared transaction may have replaced the message's context. Use the context of its delivery, both for this
+		// transaction and afterward.
 		defer m.msg.SetContext(m.ctx)
 		m.msg.SetContext(m.ctx)
 
@@ -189,9 +191,11 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 		}
 
 		if err := r.awaitRetry(err); err != nil {
-			// Two corrections decide whether the failure counts as an attempt. excuseIfOutage makes a timeout transient
-			// if the database was unreachable when it expired. On MySQL, trackAbandonedStatement replaces a transient
-			// lock wait with the failure of the earlier run whose canceled statement still has the lock.
+			// Two corrections decide whether the failure counts as an attempt. excuseIfOutage makes a timeout
+			// transient, so that it does not count, if the database was unreachable when the time ran out.
+			//
+			// On MySQL, a statement that an earlier run has canceled can keep running and keep its locks. If this call
+			// has only waited for such a lock, trackAbandonedStatement returns the earlier run's error, which counts.
 			return nil, r.trackAbandonedStatement(r.timeout.excuseIfOutage(err))
 		}
 	}
@@ -248,8 +252,8 @@ func (r *txRunner) runWithConflictRetries() error {
 		r.nextSucceeded = false
 		err := r.work.Do(beginCtx, r.runInTx, options...)
 		if r.nextSucceeded { // the handler has returned nil, so any error has a later cause, such as the commit
-			// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not
-			// run. Such a handler has often found its work already done.
+			// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not run
+			// for it. A handler that returns nil in that state has often found its work already done.
 			err = pipeline.MarkIfUncommitted(err)
 		}
 		if err == nil {
@@ -275,7 +279,8 @@ func (r *txRunner) runWithConflictRetries() error {
 	}
 }
 
-// runInTx runs the handler in the transaction of ctx.
+// runInTx runs the handler in the transaction of ctx, and records the run in r. Before a rerun, it restores the
+// message. The first run starts r.timeout, which checks whether the database is reachable if the time limit expires.
 func (r *txRunner) runInTx(ctx context.Context) (err error) {
 	// The first run does not start if the wait for the transaction has left it too little time. It would time out,
 	// which counts as an attempt, whereas errTooLateToStart does not. The deferred call tells startGuard how long the
@@ -332,6 +337,8 @@ func (r *txRunner) awaitRetry(err error) error {
 	// called.
 	handlerRan := r.runs > 0 && !isStoreFailure(err)
 
+	// runInTx did not start the handler, because too little time was left. Once the deadline has canceled ctx, the
+	// check of canceled below reports that the delivery has expired.
 	if r.runs == 0 && errors.Is(err, errTooLateToStart) {
 		r.awaitTimeout()
 	}
@@ -341,7 +348,7 @@ func (r *txRunner) awaitRetry(err error) error {
 	var inFlightErr inFlightError
 	inFlight := inbox.Transient(err) && errors.As(err, &inFlightErr)
 	if handlerRan && !inFlight {
-		r.reachedHandler = true
+		r.reachedHandler = true // trackAbandonedStatement reads this when the delivery fails
 	}
 
 	canceled := ctx.Err() != nil // read once, so that the checks below agree
@@ -429,27 +436,29 @@ func (u *unitOfWork) isRetryableLockTimeout(err error) bool {
 // diagnoseOutage reports whether err was caused by an unavailable database or a lost transaction. reachable
 // reports whether the database nevertheless appears to be reachable.
 //
-// It can ping the database. Both results are true if only this transaction was lost. The handler may have caused that,
-// so [txRunner.backOffIfOutage] limits such retries.
+// It can ping the database. Both results are true if only this transaction was lost. The handler may have caused that
+// loss, so [txRunner.backOffIfOutage] limits such retries. If the inbox stage or the transaction's begin has failed,
+// diagnoseOutage assumes an unreachable database without a ping.
 func (u *unitOfWork) diagnoseOutage(ctx context.Context, err error) (unavailable, reachable bool) {
 	// txFailed means that an operation of this middleware's transaction has failed, such as its begin or commit. The
-	// handler can get the same error from its own calls, but its errors are marked as Blamed, and do not qualify.
+	// handler can get the same kind of error from its own calls, which IsApplicationError excludes.
 	var op *uow.OpError
 	txFailed := errors.As(err, &op) && op.Work == u.work && !pipeline.IsApplicationError(err)
 
 	if isStoreFailure(err) || (txFailed && op.Op == "begin") {
-		return true, false // the handler has not run
+		return true, false // the handler has not run, so it cannot be the cause
 	}
 
 	// A timeout that the handler has set itself has closed the connection, perhaps because the database is frozen. The
-	// ping at the end of this function takes its own timeout for a busy pool, so it would miss that. respondsPromptly
-	// also pings outside the pool.
+	// ping at the end of this function would miss a frozen database, because it attributes a timeout of the ping to a
+	// busy pool. respondsPromptly can tell the two apart, because it also pings outside the pool.
 	if txFailed && wasCanceled(err) && !u.respondsPromptly() {
 		return true, false
 	}
 
-	// Drivers close the connection of a canceled statement, and bun's driver also that of an aborted
-	// transaction. The rollback then fails although the database works.
+	// Drivers close the connection of a canceled statement, and bun's driver also that of an aborted transaction. The
+	// rollback then fails although the database works. err includes the handler's error, whereas op.Err is only that of
+	// the rollback. If the rollback itself was canceled, the general checks below decide.
 	if txFailed && op.Op == "rollback" {
 		closedByDriver := (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err)
 		if closedByDriver && u.respondsOutsidePool(ctx) {

@@ -40,8 +40,8 @@ type publishErrorSaver struct {
 	unsaved map[int64]activity.PublishError // by Seq
 }
 
-// newPublishErrorSaver returns a log that saves to the database of work. It returns nil if work is nil or invalid, as
-// it is for a custom Source that does not wrap a store.
+// newPublishErrorSaver returns a saver that writes to the database of work. It returns nil if work is nil or invalid,
+// as it is for a custom Source that does not wrap a store.
 func newPublishErrorSaver(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *publishErrorSaver {
 	if work.Validate() != nil {
 		return nil
@@ -86,7 +86,7 @@ func (s *publishErrorSaver) start(ctx context.Context) (stop func()) {
 		for ctx.Err() == nil {
 			select {
 			case <-s.errorsAdded:
-				timeutil.Sleep(ctx, errorSaveDelay)
+				timeutil.Sleep(ctx, errorSaveDelay) // collect further errors for the same save
 			case <-ctx.Done():
 			}
 			s.save(ctx)

@@ -132,8 +132,9 @@ const maxGroupSize = 64
 // publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's
 // result. publishCtx is canceled only when the graceful shutdown times out.
 func (r *forwarderRun) publishGroup(publishCtx context.Context, group []*leasedRow) {
-	// A group is one entry of the workers' queue. These calls count it as being published. If it is the last entry,
-	// endEntry also rejects or releases the rows whose unclassified errors are still undecided.
+	// A group is one entry of the queue from which the workers take their rows. beginEntry and endEntry count this
+	// worker as active. If no other rows are left to publish, endEntry also rejects or releases the rows that have
+	// failed with an unclassified error and were waiting for other results to show its cause.
 	r.beginEntry()
 	defer r.endEntry()
 
@@ -187,13 +188,14 @@ func (r *forwarderRun) publishGroup(publishCtx context.Context, group []*leasedR
 		endSpans[i](spanOutcome(err), err)
 		endedSpans++
 
-		// The rows of a group have no ordering key, so each is a lane of one row.
+		// recordResult takes a lane: the rows of one ordering key, of which a failure withholds the later ones. The
+		// rows of a group have no ordering key, so each is a lane of one row.
 		r.recordResult(publishCtx, group[i:i+1:i+1], err)
 	}
 }
 
-// beginPublishOrRelease marks a row of a group as being published. It releases the row instead, and returns
-// false, if its topic is busy or throttled, or if its lease may have expired.
+// beginPublishOrRelease marks a row of a group as being published. It releases the row instead, and returns false, if
+// the circuit breaker of its topic is open, if the throttle delays the row, or if its lease may have expired.
 func (r *forwarderRun) beginPublishOrRelease(row *leasedRow) (started bool) {
 	if r.releaseIfDeferred([]*leasedRow{row}) {
 		return false

@@ -24,10 +24,9 @@ const (
 	FailuresSearched = 25_000
 )
 
-// FailureGroups groups dead and retrying messages by topic and error. Errors that differ only in
-// numbers, IDs and e-mail addresses belong to the same group, unless their status codes differ.
-// Only the Topic, Error, Group and Age fields of filter
-// are used.
+// FailureGroups groups dead and retrying messages by topic and error. Errors that differ only in numbers, IDs and
+// e-mail addresses belong to the same group, unless their status codes differ. Only the Topic, Error, Group and Age
+// fields of filter are used.
 //
 // The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
 // due time instead, or the current time if that is earlier.
@@ -45,7 +44,8 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 }
 
 // failureGroups groups the failures from two places: the outbox rows that were rejected, and the separate table of
-// publish errors that did not count as rejections. It only reads, and never uses the transaction of ctx.
+// uncounted errors, which are publish errors that did not count as rejections. It only reads, and never uses the
+// transaction of ctx.
 //
 // filter.Group is a group's pattern: its error text with placeholders for the variable parts.
 func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {

@@ -154,6 +154,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		return err
 	}
 
+	// This case follows the call of destinations, so that a lost context is still logged.
 	if p.separateInDryRun && len(envelopes) > 0 && backend.Of(p.store.UnitOfWork()).InDryRun() {
 		return p.commitForDryRun(envelopes)
 	}
@@ -245,8 +246,8 @@ func (p publisher) write(to destination, group []Envelope) error {
 	var err error
 	switch {
 	case to.collector != nil:
-		// Buffering does not use the database, so report it to the middleware that tracks whether the handler has had
-		// any effect.
+		// A middleware tracks whether the handler has had any effect, by observing its use of the database. Buffering
+		// does not use the database, so it must be reported explicitly.
 		txmark.NoteEffect(ctx)
 		err = to.collector.add(group)
 	case to.conn != nil:
@@ -259,8 +260,8 @@ func (p publisher) write(to destination, group []Envelope) error {
 	}
 
 	// Another goroutine of the handler may be calling Publish. If the handler returns after destinations has run, the
-	// transaction or buffer ends, and the write above fails. Report logs that as a lost context, and ignores unrelated
-	// errors. A dry run then commits the messages separately.
+	// transaction or buffer ends, and the write above fails. LogIfLost logs that as a lost context, and ignores
+	// unrelated errors. A dry run then commits the messages separately.
 	if dryRun := lostcontext.LogIfLost(ctx, p.store.UnitOfWork(), err); dryRun {
 		return p.commitForDryRun(group)
 	}
@@ -348,8 +349,8 @@ func (p publisher) hasTransactionOrCollector(e Envelope) bool {
 // caller runs in a handler or a Do callback and has only lost its context, except in a dry run.
 func (p publisher) commitUnlessContextLost(topic string, envelopes []Envelope) error {
 	// A context without a transaction looks the same whether it was lost or comes from outside any handler.
-	// GoroutineInUnitOfWork tells the two apart by the call stack. A context from uow.Detach is deliberate, and does not count
-	// as lost.
+	// GoroutineInUnitOfWork tells the two apart by the call stack. A context from uow.Detach is deliberate, and does
+	// not count as lost.
 	mayBeLost := func(e Envelope) bool { return lostcontext.MayBeLost(e.Message.Context()) }
 	contextLost := slices.ContainsFunc(envelopes, mayBeLost) && lostcontext.GoroutineInUnitOfWork()
 	if !contextLost {

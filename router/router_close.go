@@ -99,6 +99,7 @@ func newStoppedHandler() *message.Handler {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 
+	// The handler never receives a message, so it needs no logger, name, topic or function.
 	spare := message.NewDefaultRouter(nil)
 	stopped := spare.AddNoPublisherHandler("", "", noSubscriber{}, nil)
 	_ = spare.Run(ctx) // returns immediately, and cannot fail
@@ -125,8 +126,9 @@ func (r *Router) addSkipDecorator(embedded *message.Router) error {
 // noSubscriber delivers no messages.
 type noSubscriber struct{}
 
-// Subscribe ends the subscription when Watermill stops the handler. Watermill would log an error if all
-// handlers stopped before its router closes.
+// Subscribe returns a channel that is closed when Watermill stops the handler by canceling ctx. A channel that was
+// closed immediately would stop the handler early, and Watermill logs an error if all handlers stop before its router
+// closes.
 func (noSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	none := make(chan *message.Message)
 	context.AfterFunc(ctx, func() { close(none) })
@@ -144,8 +146,9 @@ func (r *Router) beginClosing() {
 	}
 }
 
-// signalEmbeddedClosing tells the subscriptions that Watermill's router is closing, so that they may stop their
-// handlers. It can be called more than once.
+// signalEmbeddedClosing tells the subscriptions that Watermill's router is closing, so that they may close their
+// message channels. That stops their handlers, and Watermill logs an error if all handlers stop before its router
+// closes. signalEmbeddedClosing can be called more than once.
 func (r *Router) signalEmbeddedClosing() {
 	r.embeddedClosingOnce.Do(func() { close(r.embeddedClosing) })
 }
@@ -153,8 +156,8 @@ func (r *Router) signalEmbeddedClosing() {
 // isClosing reports whether the shutdown has begun, or the context of Run was canceled.
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.runCanceled) }
 
-// awaitKafkaHandlers waits until no handler of package kafka is running, or until the timeout. Those handlers are the
-// ones with transport.Records set.
+// awaitKafkaHandlers waits until no handler of package kafka is running, or until the timeout. It recognizes those
+// handlers by the trait OrdersRecordsByKey of their subscriber.
 //
 // Each Kafka subscription is a member of a consumer group. If one subscription left while another's handler was still
 // running, the group would rebalance, and that would cancel the running handler.
@@ -188,8 +191,10 @@ func (r *Router) closeSubscribersAndPublishers() error {
 	r.closePublishers = nil
 	r.mu.Unlock()
 
-	// Some subscriptions wait for r.closingSubscribers before they end. The steps below run in goroutines, so that this
-	// function can return at the deadline even if a Close blocks.
+	// A subscription whose subscriber commits the handler's transaction is stopped by Close instead of by its context.
+	// It waits for r.closingSubscribers before it ends.
+	//
+	// The steps below run in goroutines, so that this function can return at the deadline even if a Close blocks.
 	close(r.closingSubscribers)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 
@@ -202,7 +207,8 @@ func (r *Router) closeSubscribersAndPublishers() error {
 		// they should return soon.
 		awaitClosed(startGoroutine(r.subscribing.Wait), stepTimeout)
 
-		// Some subscriptions would lose a message if their subscriber were closed before they end.
+		// A discarding subscription is one whose nacks do not requeue. It would lose a message if its subscriber were
+		// closed before the subscription ends.
 		r.awaitDiscarding(stepTimeout)
 
 		r.closeSequentially(subscribers, r.cfg.CloseTimeout/4)

@@ -118,12 +118,13 @@ func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = tru
 // registerAmbient records that the pool has an ambient database, and returns the value that decides where each of its
 // calls runs. That value is unrelated to the router of messages.
 //
-// It sets txmark.DetachAlwaysMarks for the whole process. Detach then marks every context, so that the database can tell a
-// deliberate call outside the transaction from a lost context.
+// It sets txmark.DetachAlwaysMarks for the whole process. Detach then marks every context, so that the ambient database
+// can tell a deliberate call outside the transaction from a lost context.
 //
-// It sets a flag on the gate, which holds the state that all units of work on a pool share. With Ambient, each new
-// transaction gets a session, which lets only one goroutine at a time use its connection. With DryRun, the calls stay
-// on the pool and need no session, but Do still detects lost contexts.
+// It sets a flag on the gate, which holds the state that all units of work on a pool share. An in-memory unit of work
+// has no gate. With the flag Ambient, each new transaction gets a session, which lets only one goroutine at a time use
+// its connection. With the flag DryRun, the calls stay on the pool and need no session, but Do still detects lost
+// contexts.
 func (w *UnitOfWork) registerAmbient(o ambient.Options) ambient.Router {
 	txmark.DetachAlwaysMarks.Store(true)
 
@@ -154,8 +155,8 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 	value := ctx.Value(contextKey{})
 	innermost, _ := value.(*carriedTx)
 
-	// ctx has neither a transaction nor the mark of Detach. If the call stack shows a unit of work,
-	// the caller has lost its context.
+	// Detach stores a mark under the same key, so nil means that ctx has neither a transaction nor that mark. If the
+	// call stack then shows a unit of work, the caller has lost its context.
 	if value == nil {
 		if inUnit, _ := introspect.EnclosingUnitOfWork(); inUnit {
 			return ambient.Scope{}, ambient.NewRejection(ambient.ErrNoContext)
@@ -189,6 +190,7 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 		return ambient.Scope{Session: t.ensureSession(), Tx: sessionTx{t}, Savepoint: c.savepoint}, nil
 	}
 
+	// ctx carries transactions, but none of them is on this pool.
 	if innermost != nil {
 		return ambient.Scope{}, ambient.NewRejection(errOtherPool)
 	}

@@ -7,8 +7,9 @@ import (
 	"math"
 )
 
-// Open returns a database whose connections are virtual. They pass each call to the transaction that
-// router finds, or to pool, so a call in a transaction needs no connection of the pool.
+// Open returns a database whose connections are virtual. They pass each call to the transaction that router finds in
+// the call's context, or else to pool, so a call in a transaction needs no connection of the pool. [Router] is
+// unrelated to the router of messages.
 //
 // The result is called an ambient database. Code that was written for a pool can use it unchanged, and its statements
 // join the unit of work that their context carries.
@@ -45,8 +46,9 @@ type connector struct {
 func (c *connector) Open(string) (driver.Conn, error) { return c.Connect(context.Background()) }
 func (c *connector) Driver() driver.Driver            { return c }
 
-// Connect returns a virtual connection, without contacting the server. database/sql calls ResetSession only for a
-// reused connection, so Connect calls it to record the context of the first checkout.
+// Connect returns a virtual connection, without contacting the server. ResetSession records whether the caller that
+// takes the connection has a transaction in its context. database/sql calls ResetSession only for a reused connection,
+// so Connect calls it for the first use.
 func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if c.configErr != nil {
 		return nil, c.configErr

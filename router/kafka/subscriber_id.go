@@ -28,6 +28,7 @@ func (q *subscription) setDerivedID(msg *message.Message, r *kgo.Record) {
 	msg.UUID = deriveID(r)
 
 	if q.routerRules.MessageID != nil {
+		// The MessageID function may read the record from the message's context.
 		msg.SetContext(modapi.WithRecord(q.ctx, describeRecord(r)))
 		needsDerivedID, hasFallbackID = modapi.UUIDUse(q.routerRules.MessageID, msg)
 	}
@@ -48,8 +49,8 @@ func (q *subscription) setDerivedID(msg *message.Message, r *kgo.Record) {
 	// same ID and be lost as duplicates. To tell the two kinds of middleware apart, the router would have to run them
 	// twice, which is unsafe if they have side effects. setDerivedID therefore only logs an error, once.
 	//
-	// The sign of a switch is an offset that another client has committed. A reset of the group's offsets leaves the
-	// same sign, so even Config.Strict does not reject the record.
+	// The sign of a switch is an offset that another client has committed, which q.sawForeignCommit records. A reset of
+	// the group's offsets leaves the same sign, so even Config.Strict does not reject the record.
 	if needsDerivedID && q.sawForeignCommit.Load() {
 		alreadyReported := q.loggedIDsChanged.Swap(true)
 		if !alreadyReported {

@@ -14,11 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
-// This file polls records from the franz-go client, and passes them to the scheduler, which holds them until they
-// are acked. It also handles fetches that show a deleted topic or an offset that the broker no longer has. A
-// partition's position is the offset that the member would commit now.
+// This file polls records from the franz-go client, and passes them to the scheduler, which holds them until they are
+// acked. It also handles fetches that show a deleted topic or an offset that the broker no longer has.
+//
+// A partition's commit is the offset that the consumer group has stored for it, and its position is the offset that the
+// member would commit now. A commit can outlive its topic, and is then wrong for a new topic with the same name.
 
-// fetchLoop passes records to the scheduler until the subscription ends or the topic is deleted.
+// fetchLoop passes records to the scheduler until the subscription ends or the topic is deleted. Its caller then leaves
+// the group.
 func (m *member) fetchLoop() {
 	for m.ctx.Err() == nil && !m.topicDeleted.Load() {
 		if m.suspension.Active() {
@@ -79,12 +82,14 @@ func (m *member) poll() (topicExists bool) {
 					return false
 				}
 
-				// The poll's timeout and the errors of the group have no topic.
+				// franz-go reports the poll's timeout and the errors of the consumer group as entries without a topic.
+				// They concern no partition.
 				if topic.Topic != m.topic {
 					continue
 				}
 
-				// The decompressor has rejected the batch, and the client fetches it again.
+				// The decompressor has rejected the batch to limit the memory for decompressed records. The client
+				// fetches the batch again.
 				if errors.Is(p.Err, errBufferFull) {
 					continue
 				}
@@ -117,8 +122,8 @@ func (m *member) adaptFetchSize() {
 		return
 	}
 
-	const partitionsPerFetch = 4 // as with the default sizes
-	partitionSize := min(1+size/partitionsPerFetch, m.options.maxPartitionFetchBytes)
+	const partitionsPerFetch = 4                                                      // as with the default sizes
+	partitionSize := min(1+size/partitionsPerFetch, m.options.maxPartitionFetchBytes) // the 1 keeps the quotient above 0
 	m.client.UpdateFetchMaxBytes(size, partitionSize)
 }
 
@@ -200,9 +205,9 @@ func (m *member) handleFetchResult(id topicID, p *kgo.FetchPartition) *assignmen
 // updateFromFetch records the topic's ID and the partition's high watermark. It returns the partition's assignment, or
 // nil, and reports whether the records follow a commit that belongs to a deleted topic.
 //
-// The first watermark is retained, because a previous owner may have delivered the records
-// before it. If the partition has started from another client's commit, updateFromFetch also sets m.sawForeignCommit,
-// so that setDerivedID can warn of changed message IDs.
+// The high watermark is the offset after the partition's last record. Its value at the first fetch is retained, because
+// the partition's previous owner may have delivered the records below it. If the partition has started from another
+// client's commit, updateFromFetch also sets m.sawForeignCommit, so that setDerivedID can warn of changed message IDs.
 func (m *member) updateFromFetch(id topicID, p *kgo.FetchPartition) (a *assignment, stale bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -293,6 +298,7 @@ func (m *member) decodeAndSchedule(batch fetchedBatch) (size int) {
 		records = append(records, r)
 	}
 
+	// poll creates no empty batch. next is the offset after the batch, including its transaction markers.
 	last := batch.records[len(batch.records)-1]
 	next := kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1}
 	m.scheduler.add(batch.partition, records, next)

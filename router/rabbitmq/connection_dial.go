@@ -118,8 +118,8 @@ func allNodesError(nodes []node, errs []error) error {
 	return err
 }
 
-// dialNode opens a connection to one node. Canceling ctx interrupts the TLS and AMQP handshakes by
-// closing the network connection.
+// dialNode opens a connection to one node, with the credentials l, or with those of the node's URL if l is nil.
+// Canceling ctx interrupts the TLS and AMQP handshakes by closing the network connection.
 func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Connection, *socket, error) {
 	cfg := c.driverConfig()
 	customDial := cfg.Dial
@@ -171,7 +171,7 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 func (c *connection) dialTimeout(n node, hasCustomDial bool) time.Duration {
 	switch {
 	case hasCustomDial && !c.hasSeveralNodes:
-		return 0 // the function may try several nodes itself
+		return 0 // the application's Dial function may try several nodes itself
 	case n.uri.ConnectionTimeout > 0:
 		return time.Duration(n.uri.ConnectionTimeout) * time.Millisecond
 	case c.hasSeveralNodes:

@@ -12,8 +12,11 @@ import (
 type socket struct {
 	net.Conn
 	writeTimeout time.Duration
-	brokerURL    string // the URL of the node, without its password
-	login        *login // the credentials of this connection; nil without a Credentials function
+	brokerURL    string // the URL of the node without its password, for log lines
+
+	// login holds the credentials of this connection, and is nil without a Credentials function. If the broker denies
+	// access and that function now returns other credentials, the connection is replaced.
+	login *login
 
 	mu          sync.Mutex
 	bufferUsers int // calls of bufferWrites that have not flushed yet

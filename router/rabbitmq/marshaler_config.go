@@ -6,7 +6,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// chooseMarshaler returns the marshaler to use for cfg. A custom marshaler is returned unchanged.
+// chooseMarshaler returns the marshaler to use for cfg. A custom marshaler is returned unchanged. If none is set, or a
+// pointer to a built-in one is nil, it returns the default [Marshaler].
 //
 // For the built-in marshalers of watermill-amqp, this package's [Marshaler] does the unmarshaling,
 // because they fail on non-string headers, such as a quorum queue's delivery count. It also
@@ -87,7 +88,7 @@ func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	return p, err
 }
 
-// Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
+// Unmarshal converts an AMQP delivery to a Watermill message with [Marshaler.Unmarshal].
 func (t tolerant) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	msg, err := t.unmarshaler.Unmarshal(d)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 // Advance build the error that they return. One call can deliver a message several times, because of retries. Only
 // the message's last outcome counts.
 type callOutcomes struct {
-	// deliveries counts all deliveries, and last names the message of the latest. The harness uses them to detect
-	// and report an endless loop.
+	// deliveries counts all deliveries, and lastMessage names the message of the latest. The harness uses them to
+	// detect and report an endless loop.
 	deliveries  int
 	lastMessage messageKey
 

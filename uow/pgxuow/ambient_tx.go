@@ -59,6 +59,8 @@ func (s scopeExecutor) Exec(ctx context.Context, sql string, args ...any) (tag p
 	return tag, err
 }
 
+// Query returns rows that occupy the connection. If another statement needs the connection, they read their remaining
+// rows into memory. After an error, Query still returns rows that report the error, as pgx does.
 func (s scopeExecutor) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	r := &yieldingRows{scope: s.scope}
 	err := s.runExclusively(ctx, ambient.Classify(sql, returnsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
@@ -83,8 +85,8 @@ func (s scopeExecutor) QueryRow(ctx context.Context, sql string, args ...any) pg
 }
 
 func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
-	// The session takes one statement per call, so the batch counts as its statement with the highest Kind. Kinds rise
-	// from a read through a write and the savepoint commands to BEGIN or COMMIT.
+	// The session accepts one classified statement per call, so the batch counts as its statement with the highest
+	// Kind. The Kinds are ordered: a read, a write, the savepoint commands, and then BEGIN or COMMIT.
 	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
 		if statement := ambient.Classify(queued.SQL, returnsRows); statement.Kind > batch.Kind {
@@ -148,9 +150,8 @@ func (s scopeExecutor) beginSavepoint(ctx context.Context, opts ambient.Savepoin
 		return nil, mapTxDone(err)
 	}
 
-	// fallbackTx needs the driver's transaction, and Native may be called only under the session's lock, which
-	// Exclusive takes. Native fails only if it cannot send a deferred BEGIN, and creating the savepoint has already
-	// sent that.
+	// fallbackTx needs the driver's transaction, and Native may be called only under the session's lock. Native fails
+	// only if it cannot send a deferred BEGIN, and creating the savepoint has already sent that BEGIN.
 	var native any
 	inner.Session.WithConnLock(func() { native, _ = inner.Tx.Native() })
 
@@ -204,6 +205,7 @@ type busyReader struct{ finished atomic.Bool }
 // transaction, so that the stages can tell it from an ordinary error of the handler.
 var errBusy = txmark.Unusable(ambient.ErrBusy)
 
+// Yield is the session's request to free the connection. It fails until the batch or copy has finished.
 func (b *busyReader) Yield(context.Context) error {
 	if !b.finished.Load() {
 		return errBusy

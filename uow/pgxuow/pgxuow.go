@@ -65,13 +65,13 @@ func (b beginner) Validate() error {
 // server has rejected a write: after a failover, the pool could otherwise stay connected to the former primary.
 // Connections in use are closed when they are released.
 //
-// Renew keeps the connections if a test query shows that the server is writable, because then only the caller's
-// transaction was read-only.
+// Renew keeps the connections only if a test query shows that the server is writable, because then only the caller's
+// transaction was read-only. If that query fails, Renew closes them.
 func (b beginner) Renew(ctx context.Context) {
 	const query = `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
 
-	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
-	// it. The simple protocol prepares no statement, so it also works behind a pooler.
+	// OutsideTransaction marks the call as deliberate. A [Guard] on the pool could otherwise reject it as a lost
+	// context. The simple protocol prepares no statement, so it also works behind a pooler.
 	var writable bool
 	row := b.pool.QueryRow(txmark.OutsideTransaction(ctx), query, pgx.QueryExecModeSimpleProtocol)
 	if err := row.Scan(&writable); err != nil {
@@ -113,18 +113,19 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 // Look runs a query on the pool, outside any transaction. It takes one round trip in pgx's pooler-safe exec modes. The
 // rows hold their connection until they are read to the end or closed.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
-	// it.
+	// OutsideTransaction marks the call as deliberate. A [Guard] on the pool could otherwise reject it as a lost
+	// context.
 	conn, err := b.acquire(txmark.OutsideTransaction(ctx))
 	if err != nil {
 		return nil, err
 	}
 
-	// The server lists this query while it runs, so the watch can tell a slow query from a half-open connection.
+	// The monitor can find this query in the server's list of running statements, and so tell a slow query from a
+	// half-open connection.
 	conn.watch.SetKind(halfopen.Listed)
 
-	// pgx retains the context of its last call. Release cuts the link lastCallCtx, so that the idle connection retains
-	// no message.
+	// pgx retains the context of its last call, and that context can refer to a message. pgx therefore gets
+	// lastCallCtx, which forwards to ctx only until Release, so that the idle connection retains no message.
 	r, err := conn.Query(conn.lastCallCtx.To(ctx), query, args...)
 	if err != nil {
 		conn.Release()

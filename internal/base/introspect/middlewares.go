@@ -37,8 +37,8 @@ func CustomMiddlewares(router any, handler string, newRouter any) (names []strin
 // HasMiddlewares reports whether a *message.Router may apply a middleware to a handler, except those that package
 // router adds. It returns true if the handler or the middlewares are unknown.
 //
-// If there is none, the stages can rely on no middleware changing a message. An unknown case must therefore count
-// as true.
+// Without such a middleware, the stages assume that nothing changes a message on its way to the handler. An unknown
+// case must therefore count as true.
 func HasMiddlewares(router any, handler string) bool {
 	list, err := readMiddlewares(router, handler)
 	if err != nil {

@@ -40,6 +40,7 @@ func destinationSettings(publisher any, topic string) (settings []string, err er
 	defer recoverAsUnreadable(&err, publisher)
 
 	r := newFieldReader(publisher)
+
 	// Watermill's publishers hold their settings in the field config, and this library's in cfg.
 	config := "config"
 	if r.rootType.In(rabbitMQPackage) || r.rootType.In(nativeKafkaPackage) {
@@ -82,7 +83,7 @@ func marshalerSettings(r *fieldReader, path string) string {
 	t := r.typeAt(path)
 	settings := []any{t.Package, t.Name}
 	switch {
-	case t.Is(rabbitMQPackage, "tolerant"): // a wrapper around the configured marshaler
+	case t.Is(rabbitMQPackage, "tolerant"): // the type in which package rabbitmq wraps the configured marshaler
 		return marshalerSettings(r, path+".Marshaler")
 	case t.Is(rabbitMQPackage, "Marshaler"):
 		settings = append(settings, r.bool(path+".Transient"), r.string(path+".UUIDHeader"))

@@ -8,10 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// An intake is a handler from throttle.Intake. It receives a broker's message under its own consumer name, and
-// stores the message for a throttled consumer, which handles it later. The stored row's delivery header records the
-// intake's identity of the message. When the message dies or is replayed, the inbox uses that record to release or
-// restore the intake's inbox row, so that a dead message can pass the intake again.
+// An intake is a handler from throttle.Intake. It receives a broker's message under its own consumer name, and stores
+// the message for a throttled consumer, its target, which handles it later. A header in the stored row's metadata holds
+// an [Intake]. The inbox uses that value to delete the intake's inbox row when the message becomes dead, so that a new
+// delivery can pass the intake again. A replay restores the inbox row.
 //
 // The dead hook is the application's OnDead function. An inbox row records that it has run, so that it runs only
 // once.

@@ -51,8 +51,9 @@ const (
 // whether the consumer's middlewares are known to change IDs.
 func Compare(stored, delivered Copy, ids delivery.IDStability) Verdict {
 	if !stored.Broker || stored.Edited {
-		// Only a broker's unedited message can be compared with a delivery. Replace merely says that no separate row is
-		// needed: the store applies its own rule, which keeps an operator's edit from being overwritten.
+		// Only a broker's unedited message can be compared with a delivery. Here ReplaceRow merely says that no
+		// separate row is needed: the store applies its own rule, which keeps an operator's edit from being
+		// overwritten.
 		return ReplaceRow
 	}
 
@@ -73,28 +74,33 @@ func Compare(stored, delivered Copy, ids delivery.IDStability) Verdict {
 		return LeaveRow
 	}
 
-	// The keys differ, and the stored one is only provisional, so the delivery may have the real key.
+	// The keys differ, and the stored one was computed before the middlewares, so the delivery may have the real key.
 	return ReplaceRow
 }
 
-// IsSecondPayload reports whether Config.Strict counts delivered as a reuse of the ID of stored.
+// IsSecondPayload reports whether delivered has reused the ID of stored for another payload, and must not replace it,
+// as under Config.Strict. Copies with the same idempotency key are one message, even if their payloads differ.
 func IsSecondPayload(stored, delivered Copy) bool {
 	return delivered.ProtectOtherPayload && !sameIdempotencyKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
 }
 
-// MayBeRedundantRow reports whether a stored message has a separate row although it has never reached the inbox stage. It got
-// that row only because a middleware might tell it apart from another message with its ID. It may still be a mere copy
-// of that message, which [IsCopyOf] decides once it has passed the middlewares.
+// MayBeRedundantRow reports whether a stored message has a separate row although it has never reached the inbox stage.
+// It got that row only because a middleware might tell it apart from another message with its ID. It may still be a
+// mere copy of that message, which [IsCopyOf] decides once it has passed the middlewares.
+//
+// GeneratedID and DeliveredID show that the row is a separate one. InnerID or Parts would show that the middlewares
+// have changed or split the message. A message that an operator has edited never counts as a copy.
 func MayBeRedundantRow(s *delivery.Stored) bool {
 	return s.GeneratedID && s.DeliveredID != "" && s.InnerID == "" && s.Parts == "" && !s.Edited
 }
 
-// IsCopyOf reports whether d, the delivery of a doubtful row that has reached the inbox stage with the ID of stored, is
-// the same message as stored. The caller then drops d, so that the copy does not give the message further attempts.
+// IsCopyOf reports whether d is the same message as stored. d delivers a row that satisfies [MayBeRedundantRow], and
+// has reached the inbox stage with the ID of stored. The caller then drops d, so that the copy does not give the
+// message further attempts. A message that a middleware has split is never a copy.
 //
 // The identity of stored must be final too: either Accept has stored it, or it has reached the inbox stage without a
-// change of its ID. A broker's message was still provisional when the doubtful copy arrived, so a final identity also
-// shows that it has run since. stored.Message is nil if there is no such row.
+// change of its ID. When the row of d was created, a broker's message in stored had no final identity yet. A final
+// identity therefore also shows that stored has run since. stored.Message is nil if there is no such row.
 func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 	identityIsFinal := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
 	if stored.Message == nil || !identityIsFinal {
@@ -107,7 +113,7 @@ func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 
 // mayGetDifferentIDs reports whether the middlewares could give the two copies different IDs.
 func mayGetDifferentIDs(stored, delivered Copy, ids delivery.IDStability) bool {
-	// A row whose ID has a digest already belongs to one particular message.
+	// A row with a generated ID of the form "ID#DIGEST" already belongs to one particular message.
 	if _, hasDigest := CutDigest(stored.Key.MessageID); hasDigest && stored.GeneratedID {
 		return false
 	}

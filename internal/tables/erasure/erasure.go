@@ -21,8 +21,8 @@ type Store interface {
 	UnitOfWork() *uow.UnitOfWork
 }
 
-// EraseInboxFunc is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified messages:
-// those that have the ID of a source, but were kept because nothing proves that they are copies.
+// EraseInboxFunc is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified
+// messages: those that have the ID of a source, but were kept because nothing proves that they are copies.
 type EraseInboxFunc func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
 
 // Outbox holds the operations of the outbox store that [Run] needs.
@@ -104,8 +104,9 @@ func Run(ctx context.Context, in EraseInboxFunc, out *Outbox, e inbox.Erasure) R
 		return r
 	}
 
-	// Messages may have been added to the outbox while the inbox was erased. They are read now, before their
-	// payloads are gone, so that the second pass over the inbox recognizes their copies.
+	// Messages may have been added to the outbox while the inbox was erased. They are read now, before their payloads
+	// are gone, so that the second pass over the inbox recognizes their copies. A dry run changes nothing, and has no
+	// second pass.
 	if needsSources && !e.DryRun {
 		if err := out.ReadSources(ctx, e, sources); err != nil {
 			r.Outbox = &StoreResult{Err: err}
@@ -137,7 +138,7 @@ func (r *Result) eraseInbox(ctx context.Context, in EraseInboxFunc, e inbox.Eras
 	r.Inbox.Messages += counts.Messages
 	r.Inbox.Canceled += counts.Canceled
 	r.Inbox.Errors += counts.Errors
-	r.Inbox.Unattributed = counts.Unattributed // each pass counts them all
+	r.Inbox.Unattributed = counts.Unattributed
 
 	r.Unverified = unverified
 	slices.SortFunc(r.Unverified, func(a, b Message) int {

@@ -21,9 +21,9 @@ import (
 // commit finishes the row, so a failure or crash would lose the later parts. This file keeps the message in a
 // separate row, the remainder, until all parts have succeeded.
 //
-// A consumer is marked once it is known to give a message's ID to a part; see marks.go. For a marked consumer,
-// withRemainderWrites stores the remainder in that part's own transaction. For any other consumer, the split shows only
-// when the second part arrives, and NextPart stores the remainder then.
+// A consumer is marked as splitting once it is known to give a message's ID to a part; see marks.go. For a marked
+// consumer, withRemainderWrites stores the remainder in that part's own transaction. For any other consumer, the split
+// shows only when the second part arrives, and NextPart stores the remainder then.
 
 // remainderDelay is how long after its insert the remainder becomes due. A successful delivery deletes the remainder,
 // so this is how long the remaining parts wait after a crash.
@@ -50,7 +50,8 @@ func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 		return r, false
 	}
 
-	// Both the row and this delivery can know parts. A run ends at its first failure, so the longer list is used.
+	// The row lists the IDs of the parts from earlier deliveries, and d lists those that it has seen. Either list can
+	// be incomplete, because a run ends at its first failure, so the longer one is used.
 	parts := partsOf(r)
 	if seen := d.PartIDs(); len(seen) > len(parts) {
 		parts = seen
@@ -70,12 +71,13 @@ func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 	r.Key.Claim = nil
 
 	if identity.HasFixedKey(d.Stored) {
-		// The row's key is not recomputed for such a message, as for one from Accept. The remainder is stored like a
-		// broker's failed message instead, under "ID#DIGEST", and FromAccepted records where it came from.
+		// The message is deduplicated under the key in its row, as one from Accept is. Its remainder is stored like a
+		// broker's failed message, under "ID#DIGEST", and FromAccepted records where it came from. Undecorated makes
+		// the subscriber decorators' changes apply on each retry. For PassedOn, see below.
 		//
 		// An older release, which writes row format 2, may deliver the remainder and must skip the processed first
-		// part. TransportID tells it to rely on the stored ID, whatever the application's MessageID function returns.
-		// InnerID and the digest give it that ID.
+		// part. TransportID tells that release to rely on the stored ID, whatever the application's MessageID function
+		// returns. The ID is stored in InnerID, and is also the source of the digest.
 		details.Origin = rowformat.Origin{
 			Broker:       true,
 			Undecorated:  true,
@@ -95,7 +97,8 @@ func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 	}
 
 	// The row's key may be that of one part, so it is not confirmed for the whole message. PassedOn records that the
-	// middlewares have seen the message. If one of them later acks it without calling the handler, it becomes dead.
+	// middlewares have seen the message. A deduplicating middleware may later ack the remainder without calling the
+	// handler, and PassedOn turns that ack into a failure, so that the parts are not lost.
 	details.Parts = encodeParts(parts...)
 	details.KeyConfirmed = false
 	details.PassedOn = true
@@ -118,8 +121,8 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 		return nil
 	}
 
-	// If the row is handled, the earlier part has committed before the consumer was marked, and has stored no
-	// remainder. Detach makes the write commit separately, whatever happens to the next part.
+	// If the delivered row is processed, the earlier part has committed before the consumer was marked, and has stored
+	// no remainder. Detach makes the write commit separately, whatever happens to the next part.
 	state, err := w.Host.State(w.Entered.Key)
 	if state == inbox.StateHandled {
 		err = w.storeRemainder(uow.Detach(w.Context))
@@ -131,8 +134,9 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 	return nil
 }
 
-// withRemainderWrites wraps next for a message that the inbox delivers. If a part finishes the message's row,
-// the same transaction stores the remainder, because a crash would otherwise lose the later parts.
+// withRemainderWrites wraps next for a message that the inbox delivers. If a part finishes the message's row, the same
+// transaction stores the remainder, because a crash would otherwise lose the later parts. When all parts have
+// succeeded, the wrapper deletes the remainder.
 func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerFunc {
 	d := w.Entered.Delivery
 	deliveredRowKey := idOnlyKey(w.Entered.Key)
@@ -141,15 +145,15 @@ func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerF
 	w.RefreshMark()
 
 	return func(msg *message.Message) ([]*message.Message, error) {
-		// BeforeCommit runs in the transaction of each part that has succeeded. It holds a single function, so keep
-		// must call the one that an outer stage has set, and that function is restored afterward.
+		// d.BeforeCommit runs in the transaction of each part that has succeeded. It holds a single function, so the
+		// replacement must call the one that an outer stage has set, and that function is restored afterward.
 		outer := d.BeforeCommit.Load()
 		beforeCommit := func(ctx context.Context, key inbox.Key) error {
 			if idOnlyKey(key) == deliveredRowKey && w.isMarkedSplitting() {
 				err := w.storeRemainder(ctx)
 
-				// The error does not fail the part if the write is needless, or if the handler has ended the
-				// transaction.
+				// The error does not fail the part if the store reports a duplicate or nothing to move, or if the
+				// handler has ended the transaction itself.
 				if err != nil && !pipeline.MayCommitDespite(err) {
 					return fmt.Errorf("store the remaining parts: %w", err)
 				}
@@ -180,7 +184,8 @@ func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerF
 }
 
 // storeRemainder stores the remainder of a running message in the retry queue, in the transaction of ctx if there is
-// one. It does nothing for a custom store, whose Consumers.Parts is nil.
+// one. It sets w.hasRemainder, so that NextPart does not store the row again and withRemainderWrites deletes it after a
+// success. It does nothing for a custom store, whose Consumers.Parts is nil.
 func (w *Watcher) storeRemainder(ctx context.Context) error {
 	r, ok := w.remainderRecord()
 	if !ok || w.Consumers.Parts == nil {
@@ -215,6 +220,7 @@ func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
 		return false, err
 	}
 
+	// A failure that is not transient counts as an attempt. Fail stores the remainder as retrying or dead.
 	if !inbox.Transient(cause) {
 		if err := w.Host.Fail(remainder, cause); err == nil {
 			return true, nil
@@ -226,7 +232,8 @@ func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
 	err = w.Host.RetryUntilAvailable(func() (err error) {
 		moved, err = w.Host.Requeue(remainder, cause)
 
-		// Waiting fixes neither error. ErrInFlight follows an erasure of the message.
+		// Stop retrying, because waiting fixes neither error: the store cannot requeue, or the message was erased,
+		// which it reports as ErrInFlight.
 		if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, inbox.ErrInFlight) {
 			return nil
 		}

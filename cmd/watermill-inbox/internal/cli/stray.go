@@ -10,8 +10,8 @@ const byteOrderMark = "\ufeff"
 // HasStrayCharacters reports whether value contains a carriage return or a byte order mark.
 func HasStrayCharacters(value string) bool { return strings.ContainsAny(value, "\r"+byteOrderMark) }
 
-// RemoveStrayCharacters removes byte order marks, and a trailing carriage return with or without a line feed. A carriage
-// return inside the value stays, so that [RejectJoinedLines] can detect it.
+// RemoveStrayCharacters removes byte order marks, and a trailing carriage return with or without a line feed. A
+// carriage return inside the value stays, so that [RejectJoinedLines] can detect it.
 func RemoveStrayCharacters(value string) string {
 	value = strings.ReplaceAll(value, byteOrderMark, "")
 	value = strings.TrimSuffix(value, "\r\n")
@@ -30,7 +30,8 @@ func DescribeStrayCharacters(value string) string {
 	return strings.Join(names, " and ")
 }
 
-// StrayCharactersError returns the usage error for a value that satisfies [HasStrayCharacters] and matches nothing.
+// StrayCharactersError returns the usage error for a value that satisfies [HasStrayCharacters] and matches nothing in
+// the database. source names the flag or argument that has the value.
 func StrayCharactersError(source, value string) error {
 	return Usagef("%s %.255q has %s, and matches nothing as typed; save the script or list as plain UTF-8 with LF line endings; nothing was changed",
 		source, value, DescribeStrayCharacters(value))

@@ -21,8 +21,9 @@ type fileSetting struct {
 	merged bool // from a YAML merge key (<<); explicit keys override it
 }
 
-// readFile reads the settings file. All commands share the file, so it rejects only the keys that
-// no command knows. Errors give the line number and omit the value, which may be a secret.
+// readFile reads the settings file, and returns its settings by flag name, or nil if no file is configured. All
+// commands share the file, so it rejects only the keys that no command knows. Errors give the line number and omit the
+// value, which may be a secret.
 func readFile(app *cli.App, root *cobra.Command) (map[string]fileSetting, error) {
 	path := app.ConfigFile
 	if path == "" {
@@ -61,6 +62,8 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]fileSetting, error)
 // parseMapping returns the top-level mapping of a JSON or YAML file.
 func parseMapping(lines []string) (*yaml.Node, error) {
 	text := strings.Join(lines, "\n")
+
+	// parseJSON returns nil for a text that it cannot read as JSON. That text is then read as YAML.
 	if object := parseJSON(text); object != nil {
 		return object, nil
 	}
@@ -143,6 +146,8 @@ func parseFile(text string, known map[string]bool) (map[string]fileSetting, erro
 			settings[name] = fileSetting{line: key.Line}
 		default:
 			text := value.Value
+
+			// YAML writes a value with this tag in base64.
 			if value.Tag == "!!binary" {
 				_ = value.Decode(&text) // invalid base64 is used verbatim
 			}
