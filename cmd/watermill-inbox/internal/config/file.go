@@ -62,8 +62,6 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]fileSetting, error)
 // parseMapping returns the top-level mapping of a JSON or YAML file.
 func parseMapping(lines []string) (*yaml.Node, error) {
 	text := strings.Join(lines, "\n")
-
-	// parseJSON returns nil for a text that it cannot read as JSON. That text is then read as YAML.
 	if object := parseJSON(text); object != nil {
 		return object, nil
 	}
