@@ -102,8 +102,9 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		!rowformat.IsDeadHookConsumer(c.consumer) &&
 		!slices.ContainsFunc(c.stored, remainsInMainQueue)
 
-	// A failure count holds the text of the last error, so deleting it counts as one erased error.
 	p.counts.Messages = len(p.rows)
+
+	// A failure count holds the text of the last error, so deleting it counts as one erased error.
 	p.deletesFailureCount = c.failure != nil && selects(p.tenant)
 	if p.deletesFailureCount {
 		p.counts.Errors++
