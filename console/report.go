@@ -104,7 +104,7 @@ func (c *console) readOverview(ctx context.Context, span activityRange) (r overv
 		return err
 	})
 
-	controlsDone := runInBackground(func() error {
+	otherPartsDone := runInBackground(func() error {
 		r.pausedConsumers = c.readPauses(ctx, c.inbox)
 		r.pausedTopics = c.readPauses(ctx, c.outbox)
 		r.routers = c.readRouters(ctx)
@@ -115,19 +115,19 @@ func (c *console) readOverview(ctx context.Context, span activityRange) (r overv
 	r.sample, err = c.sampler.sampleForRequest(ctx, c.intervals.countsTTL)
 
 	// The goroutines write to r, so wait for all of them before returning, even after an error.
-	err = errors.Join(err, <-controlsDone)
-	groupErr := <-failuresDone
+	err = errors.Join(err, <-otherPartsDone)
+	failuresErr := <-failuresDone
 	activityErr := <-activityDone
 
-	groupsFailed := groupErr != nil && !timedOut(ctx, groupErr)
-	if err != nil || groupsFailed {
-		return overviewData{}, errors.Join(err, groupErr)
+	failuresQueryFailed := failuresErr != nil && !timedOut(ctx, failuresErr)
+	if err != nil || failuresQueryFailed {
+		return overviewData{}, errors.Join(err, failuresErr)
 	}
 	if activityErr != nil {
 		c.logQueryError(ctx, activityErr)
 	}
 
-	r.failuresUnread = groupErr != nil
+	r.failuresUnread = failuresErr != nil
 	r.activity.Range = span
 	r.activity.Ranges = activityRanges
 	r.activity.Unread = activityErr != nil

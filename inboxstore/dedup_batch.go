@@ -187,11 +187,11 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 	statement, args := s.insertStatement(b, wait)
 
 	// The statement returns the inserted IDs and the connection's search path.
-	var path *string
+	var searchPath *string
 
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var fresh *string
-		if err := scan(&fresh, &path); err != nil {
+		if err := scan(&fresh, &searchPath); err != nil {
 			return err
 		}
 		if fresh == nil { // nothing was inserted
@@ -203,7 +203,7 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 		return err
 	}
 
-	return s.keepTablesReachable(ctx, deref(path))
+	return s.keepTablesReachable(ctx, deref(searchPath))
 }
 
 // insertStatement returns the cheapest statement that inserts the rows of b.

@@ -125,17 +125,17 @@ func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (free
 
 	// The statement expire returns the number of deleted rows, and the microseconds left on a lease that it has kept.
 	// On PostgreSQL, its third column exists only to restore lock_timeout, so the value is unused.
-	var restored *string
-	var deleted, current int64
+	var restoredLockTimeout *string
+	var deleted, microsAfterDelete int64
 
 	// Borrowed always disables table scans, unlike WithoutScansIfSmall in changeLease, whose size limit suits only
 	// statements that look up one row. This statement looks up two. It runs only after a conflict with a leased
 	// row, so it can afford the extra round trips.
 	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		_, err := s.db.Row(ctx, "expire", args, &deleted, &current, &restored)
+		_, err := s.db.Row(ctx, "expire", args, &deleted, &microsAfterDelete, &restoredLockTimeout)
 		return err
 	})(ctx)
-	return deleted > 0, microseconds(max(micros, current)), err
+	return deleted > 0, microseconds(max(micros, microsAfterDelete)), err
 }
 
 // MinLease is the shortest lease duration that [Store.TakeLease] accepts.

@@ -94,17 +94,17 @@ func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (
 // duplicate.
 func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	in := c.stored.Intake
-	retries, ok := c.store.retries.(*sqlRetries)
+	retries, isSQL := c.store.retries.(*sqlRetries)
 
 	// There is no row to delete for a Memory, for a message in the retry queue, or for one without an inbox row in an
 	// intake. A dialect without lock_record cannot check the lease, so its row stays.
-	if !ok || c.inRetryQueue || !in.HasRow() || !updatesInPlace(retries.db) {
+	if !isSQL || c.inRetryQueue || !in.HasRow() || !updatesInPlace(retries.db) {
 		return publish()
 	}
 
 	intakes := retries.queue.intakes
-	release := func(ctx context.Context) error { return intakes.deleteInboxRow(ctx, in) }
-	if err := intakes.commitIfLeased(ctx, c, release); err != nil {
+	deleteRow := func(ctx context.Context) error { return intakes.deleteInboxRow(ctx, in) }
+	if err := intakes.commitIfLeased(ctx, c, deleteRow); err != nil {
 		return err
 	}
 
@@ -114,11 +114,11 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	}
 
 	// The message stays in the target, so it needs its row in the intake again.
-	reserveErr := intakes.commitIfLeased(ctx, c, func(ctx context.Context) error {
+	restoreErr := intakes.commitIfLeased(ctx, c, func(ctx context.Context) error {
 		_, err := intakes.restoreInboxRow(ctx, in)
 		return err
 	})
-	return errors.Join(publishErr, reserveErr)
+	return errors.Join(publishErr, restoreErr)
 }
 
 // commitIfLeased runs fn in a separate transaction, and discards its writes if claim has lost its lease.

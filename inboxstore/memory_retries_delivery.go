@@ -90,7 +90,9 @@ func (s memoryRetrySource) Claim(
 // claimableRetries returns the subscription's retries that are due, not leased, and first in their ordering key. The
 // caller holds s.retries.mu.
 func (s memoryRetrySource) claimableRetries(now time.Time) (claimable []*memoryRetry) {
-	// heads holds the first accepted message of each key, and 0 once the loop has passed a retry with that key.
+	// heads holds the row number of each ordering key's first accepted message, or earlierRetry once the loop has
+	// passed a retry with that key.
+	const earlierRetry = 0 // row numbers are positive
 	heads := s.retries.queue.acceptedHeads(s.consumer)
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
@@ -98,12 +100,12 @@ func (s memoryRetrySource) claimableRetries(now time.Time) (claimable []*memoryR
 		// head is the row number of an accepted message with this ordering key. It blocks the retry only if it was
 		// accepted before the retry was stored, and is not scheduled for a later time. A retry that already has a
 		// lease has had its turn, and is not blocked.
-		if blocked && head > 0 {
+		if blocked && head != earlierRetry {
 			acceptedFirst := head <= r.lastAcceptedSeq
 			blocked = acceptedFirst && r.leaseToken == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
 		}
 		if r.orderingKey != "" {
-			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
+			heads[r.orderingKey] = earlierRetry // blocks later messages with this ordering key
 		}
 
 		// If another delivery has processed or accepted the message, its retry only holds up its ordering key. Such

@@ -45,8 +45,8 @@ type protectedKeyCache struct {
 }
 
 // restoreProtected inserts the protected rows among the purged inbox rows again, in the purge's transaction. It
-// caches the protected keys for the next call, for at most a minute, unless last says that the series ends.
-func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
+// caches the protected keys for the next call, for at most a minute, unless endsSeries is set.
+func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, endsSeries bool) error {
 	// The cache is emptied here and refilled below, so that an early return leaves no outdated keys behind.
 	p := &s.protectedKeys
 	p.mu.Lock()
@@ -78,7 +78,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 		until = time.Now().Add(time.Minute)
 	}
 
-	if !last {
+	if !endsSeries {
 		p.mu.Lock()
 		p.keys = keys
 		p.until = until
@@ -107,14 +107,14 @@ func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) 
 		return false, err
 	}
 
-	stores := map[string]bool{}
+	hasStored := map[string]bool{}
 	for _, queue := range queues {
 		consumer := rowformat.Consumer(queue)
-		stores[consumer] = true
-		stores[rowformat.DeadHookConsumer(consumer)] = true
+		hasStored[consumer] = true
+		hasStored[rowformat.DeadHookConsumer(consumer)] = true
 	}
 
-	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), nil
+	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return hasStored[key.Consumer] }), nil
 }
 
 // readProtected returns the keys of all inbox rows that stored messages protect; see [record.protectedKeys].

@@ -87,9 +87,9 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 	usesSubscriptionKey := q.policy.keepsOrderInRetryQueue && key == d.Ordering.DefaultKey // the application has set no ordering key
 
 	// A log line about ordering keys would confuse an application that has set none.
-	line := logOrderingLookupFailed
+	outageLine := logOrderingLookupFailed
 	if usesSubscriptionKey || q.policy.OrderingKey == "" {
-		line = logDatabaseUnavailable
+		outageLine = logDatabaseUnavailable
 	}
 
 	// If the stored copy of a redelivered message is first in its lane, nothing blocks the redelivery. AckIfStoredFirst acks
@@ -98,12 +98,12 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 	// Refuse makes a blocked message wait unacked instead of being stored. The subscription asks for that with
 	// Hold.Unacked. It applies only to the keys that the subscription provides: its own key, or a Kafka record's key.
 	hasRecordKey := q.record.Details.RecordKeys.Record != ""
-	queueing := delivery.BehindOptions{
+	opts := delivery.BehindOptions{
 		AckIfStoredFirst: q.policy.keepsOrderInRetryQueue || behindBacklog || d.AckIfStoredFirst,
 		FailIfBlocked:    (usesSubscriptionKey || hasRecordKey) && d.Ordering.LeavesUnacked,
 	}
 
-	stored, err = q.storeOrWait(key, queueing, line)
+	stored, err = q.storeOrWait(key, opts, outageLine)
 
 	if stored {
 		// If a whole topic or partition waits in the inbox, every later message is stored too. Delaying the ack keeps
@@ -121,11 +121,11 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 
 // storeOrWait looks for earlier messages with the ordering key, until the message is either stored or free to run.
 // The delivery waits unacked while the database is unavailable, which is logged as line. It also waits while the
-// message's row is leased, or while the message is blocked and queueing.Refuse forbids storing it.
-func (q *queuer) storeOrWait(key string, queueing delivery.BehindOptions, line logline.Error) (stored bool, _ error) {
+// message's row is leased, or while the message is blocked and opts.Refuse forbids storing it.
+func (q *queuer) storeOrWait(key string, opts delivery.BehindOptions, line logline.Error) (stored bool, _ error) {
 	var named *identity.Record
 	tryStore := func() (err error) {
-		stored, named, err = q.tryStoreBehind(named, key, queueing)
+		stored, named, err = q.tryStoreBehind(named, key, opts)
 		return err
 	}
 
@@ -155,10 +155,10 @@ func (q *queuer) storeOrWait(key string, queueing delivery.BehindOptions, line l
 			return stored, errBlocked
 		case holdDelaysOthers:
 			// Without Refuse, the delivery has waited for its own leased row, so storing it cannot end the wait.
-			if !queueing.FailIfBlocked {
+			if !opts.FailIfBlocked {
 				return stored, errBlocked
 			}
-			queueing.FailIfBlocked = false // the wait delays other messages, so the next call stores the message
+			opts.FailIfBlocked = false // the wait delays other messages, so the next call stores the message
 		case holdElapsed:
 		}
 	}
@@ -175,23 +175,23 @@ var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
 // tryStoreBehind stores the message if it is blocked. Naming the message's row can run the application's middlewares,
 // so tryStoreBehind first checks whether the message is blocked, and names the row only then. It needs no such check if
-// the message's key is already final, or if queueing.Refuse forbids storing the message.
+// the message's key is already final, or if opts.Refuse forbids storing the message.
 //
 // named is the record that an earlier call has named, or nil. tryStoreBehind returns it for the next call, so that the
 // row is named only once.
 func (q *queuer) tryStoreBehind(
 	named *identity.Record,
 	key string,
-	queueing delivery.BehindOptions,
+	opts delivery.BehindOptions,
 ) (stored bool, _ *identity.Record, err error) {
-	if queueing.FailIfBlocked || q.record.Details.KeyConfirmed {
-		stored, err = q.storeBehind(q.ctx, q.record, key, queueing)
+	if opts.FailIfBlocked || q.record.Details.KeyConfirmed {
+		stored, err = q.storeBehind(q.ctx, q.record, key, opts)
 		return stored, named, err
 	}
 
 	// The check uses the delivered ID, so it is skipped if the message may be stored under an ID from the middlewares.
 	if !q.chooser.mayBeStoredUnderChangedID() {
-		check := queueing
+		check := opts
 		check.CheckOnly = true
 
 		stored, err = q.storeBehind(q.ctx, q.record, key, check)
@@ -206,7 +206,7 @@ func (q *queuer) tryStoreBehind(
 		named = &r
 	}
 
-	stored, err = q.storeBehind(q.ctx, *named, key, queueing)
+	stored, err = q.storeBehind(q.ctx, *named, key, opts)
 	return stored, named, err
 }
 
@@ -217,9 +217,9 @@ func (q *queuer) storeBehind(
 	ctx context.Context,
 	r identity.Record,
 	key string,
-	queueing delivery.BehindOptions,
+	opts delivery.BehindOptions,
 ) (stored bool, err error) {
-	r, stored, hasCopy, err := q.writer.writeBehind(ctx, r, key, queueing)
+	r, stored, hasCopy, err := q.writer.writeBehind(ctx, r, key, opts)
 	if hasCopy {
 		q.storedCopyID = r.Key.MessageID
 	}
@@ -294,8 +294,8 @@ func (q *queuer) queryLane(ctx context.Context, key string, details delivery.Det
 // has no AckDelay.
 func (q *queuer) waitsForWholeTopic() bool {
 	details := &q.record.Details
-	mayBeMerged := details.TopicKey != "" || details.RecordKeys.Record != ""
-	if q.record.Delivery.Ordering.AckDelay <= 0 || !mayBeMerged {
+	mayUseSharedKey := details.TopicKey != "" || details.RecordKeys.Record != ""
+	if q.record.Delivery.Ordering.AckDelay <= 0 || !mayUseSharedKey {
 		return false
 	}
 

@@ -228,7 +228,8 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 	// A speculative claim may stop after a cheap check for rows. RunOnce always runs the real claim.
 	const speculative = false
-	rows, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, speculative)
+	perKey := f.cfg.Batch // one ordering key may fill the whole claim
+	rows, err := s.claim(ctx, f.cfg.Batch, perKey, speculative)
 	if err != nil {
 		return 0, err
 	}

@@ -59,7 +59,8 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 	// These three warnings concern stored messages: the store cannot deliver them, EnableAccepted turns them off
 	// although Retry.Pauses needs them, or the store has no retry queue for them.
 	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
-	if p.hasInbox && store.acceptor == nil && !acceptedOff && !p.transport.ReadsInbox {
+	needsDeliveryFromStore := p.hasInbox && !acceptedOff && !p.transport.ReadsInbox
+	if needsDeliveryFromStore && store.acceptor == nil {
 		add(logNoStoredMessages, nil)
 	}
 	if p.onFailure == failNack && p.hasInbox && acceptedOff && len(p.retry.Pauses) > 0 {

@@ -103,10 +103,10 @@ func (s *Standby) Claimed(busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	notified := s.misses > 0
+	wasNotified := s.misses > 0
 	s.misses = 0
 
-	if !notified || s.sendReport == nil {
+	if !wasNotified || s.sendReport == nil {
 		return
 	}
 

@@ -66,8 +66,8 @@ func (d *limitedDecompressor) takeFetchSize(limit int32) (size int32, ok bool) {
 
 	// At the latest compression ratio, a fetch of this size expands to decompressedFetchBytes. Adding 1 keeps the
 	// integer division from producing a size of 0.
-	compressed := 1 + decompressedFetchBytes*d.compressedBytes/d.expandedBytes
-	size = int32(min(int64(limit), compressed)) //nolint:gosec // at most limit
+	idealSize := 1 + decompressedFetchBytes*d.compressedBytes/d.expandedBytes
+	size = int32(min(int64(limit), idealSize)) //nolint:gosec // at most limit
 
 	d.compressedBytes = 0
 	d.expandedBytes = 0

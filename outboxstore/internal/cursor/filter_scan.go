@@ -113,12 +113,12 @@ func (s *FilterScan) BeginClaim(now time.Time) FilterPosition {
 
 	// Outside a cooldown, searchAt is the time of the last search. A concurrent Finish may have set it after the
 	// caller read now, so compare the times only during a cooldown.
-	allowed := !s.inCooldown || !now.Before(s.searchAt)
+	cooledDown := !s.inCooldown || !now.Before(s.searchAt)
 
 	// While the queue has enough work, search only often enough that no key is starved.
 	queueIsShort := len(s.keyQueue) < MaxKeys/2
 	overdue := now.Sub(s.searchAt) >= FullEvery
-	p.Search = allowed && (queueIsShort || overdue)
+	p.Search = cooledDown && (queueIsShort || overdue)
 	if p.Search {
 		p.KeysFrom = s.keyMark.beginSearch(now)
 	}

@@ -271,8 +271,9 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	// A finding without a number describes a delivery from the broker. If that delivery is running or has processed
 	// the message, its state replaces that of the stored row.
 	for _, f := range found {
+		isBrokerDelivery := f.Seq == 0
 		switch {
-		case f.State == inbox.StateHandled && f.Seq == 0:
+		case f.State == inbox.StateHandled && isBrokerDelivery:
 			s.state = stateProcessed
 			s.canGiveUp = false
 		case f.State == inbox.StateRunning:
