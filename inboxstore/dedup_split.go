@@ -74,7 +74,7 @@ func (p sqlParts) KeepRemainder(
 ) error {
 	r := newRecord(postponed, callOptions{Details: details})
 
-	// This only sets the record's error text, and its number of failed deliveries to 0.
-	r.setFailure(postponed.Error, 0)
+	const failedDeliveries = 0
+	r.setFailure(postponed.Error, failedDeliveries)
 	return p.transitions.storeRemainder(ctx, r, wait)
 }

@@ -205,7 +205,8 @@ func (s *inPlaceTransitions) chooseReplays(
 		// The message stays dead if a processed or accepted message has its ID or key. A leased inbox row stops only
 		// an accepted message, which needs an inbox row now. A broker's message is deduplicated on delivery.
 		state := states[r.seq]
-		if isProcessedOrAccepted(state) || (state == inboxLeased && !r.origin.Broker) {
+		blockedByLease := state == inboxLeased && !r.origin.Broker
+		if isProcessedOrAccepted(state) || blockedByLease {
 			continue
 		}
 
@@ -222,11 +223,11 @@ func (s *inPlaceTransitions) chooseReplays(
 		}
 
 		// A message that came through an intake needs its inbox row there again too.
-		reserved, err := s.rows.intakes.restoreInboxRow(ctx, r.origin.Intake)
+		restored, err := s.rows.intakes.restoreInboxRow(ctx, r.origin.Intake)
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		if !reserved {
+		if !restored {
 			duplicates = append(duplicates, r.seq)
 			continue
 		}
@@ -336,22 +337,22 @@ func (s *inPlaceTransitions) insertInboxRows(
 		}
 	}
 
-	fresh := identitySet{}
+	insertedIDs := identitySet{}
 	err = s.eachRecord(ctx, "begin_records", rows, func(scan sqlrun.Scan) error {
 		var key inbox.Key
 		err := scan(&key.Consumer, &key.MessageID)
-		fresh.add(identities(key)...)
+		insertedIDs.add(identities(key)...)
 		return err
 	})
 
 	// A record is free if its own inbox row was inserted, and so was that of the record that carried its key.
 	free = map[int64]bool{}
 	for _, r := range records {
-		if fresh[ids[r][0]] {
+		if insertedIDs[ids[r][0]] {
 			inserted = append(inserted, r)
 
 			keyHolder := holders[lastIdentity(r)]
-			free[r.seq] = fresh[ids[keyHolder][0]]
+			free[r.seq] = insertedIDs[ids[keyHolder][0]]
 		}
 	}
 
@@ -387,7 +388,8 @@ func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record,
 
 		rows = append(rows, row)
 		size += len(row.Metadata)
-		if size < maxBulkMetadata && i < len(records)-1 {
+		isLast := i == len(records)-1
+		if size < maxBulkMetadata && !isLast {
 			continue
 		}
 

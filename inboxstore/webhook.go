@@ -100,7 +100,8 @@ func (c *WebhookConfig) setDefaultsAndValidate() error {
 		}
 	}
 
-	if (c.IDHeader == "") == (c.ID == nil) {
+	hasBothOrNeither := (c.IDHeader == "") == (c.ID == nil)
+	if hasBothOrNeither {
 		addError("IDHeader and ID: set exactly one of them")
 	}
 	if c.MaxBody < 1 || c.MaxBody > largestPayload {

@@ -34,22 +34,22 @@ func reportDuplicate(
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
 	}
 
-	about := keyFields(key)
+	fields := keyFields(key)
 
 	// If the first message has another ID, this message is a duplicate by its idempotency key.
 	first := firsts.Of(key.MessageID)
 	if first.MessageID != "" && first.MessageID != key.MessageID {
-		about["first_message_uuid"] = first.MessageID
-		about["idempotency_key"] = key.IdempotencyKey
-		about["tenant"] = key.Tenant
+		fields["first_message_uuid"] = first.MessageID
+		fields["idempotency_key"] = key.IdempotencyKey
+		fields["tenant"] = key.Tenant
 	}
 
 	if first.Accepted {
-		logDuplicateAccepted.Log(logger, about)
+		logDuplicateAccepted.Log(logger, fields)
 		return
 	}
 
-	logDuplicateProcessed.Log(logger, about)
+	logDuplicateProcessed.Log(logger, fields)
 }
 
 // reportingResult wraps next, the middleware that commits the handler's work, and records its result in

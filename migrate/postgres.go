@@ -71,7 +71,8 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 
 	// A canceled ctx causes the same SQLSTATE as statement_timeout, and must not be reported as a timeout.
 	stillInEffect := len(timeouts.names) > 0 && !timeouts.isDirectConnection
-	if stillInEffect && ctx.Err() == nil && (isPostgresTimeout(err) || sessionEnded) {
+	mayHaveTimedOut := stillInEffect && ctx.Err() == nil
+	if mayHaveTimedOut && (isPostgresTimeout(err) || sessionEnded) {
 		return timeoutError{error: err, settings: timeouts.names}
 	}
 
@@ -166,19 +167,19 @@ func dropInvalidIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, tabl
 	defer cancel()
 
 	for {
-		missing, err := pendingIndexSteps(ctx, db, d)
+		steps, err := pendingIndexSteps(ctx, db, d)
 		if err != nil {
 			return invalidIndexRemains // the result of the previous round, or false in the first
 		}
 
 		// pendingIndexSteps lists a DROP for each invalid index, ahead of all CREATE statements. The table therefore
 		// has an invalid index exactly if its first step is a DROP.
-		first := slices.IndexFunc(missing, func(m indexStep) bool { return m.table == table })
+		first := slices.IndexFunc(steps, func(m indexStep) bool { return m.table == table })
 		if first < 0 {
 			return false
 		}
 
-		step := missing[first]
+		step := steps[first]
 		invalidIndexRemains = strings.HasPrefix(step.statement, "DROP")
 
 		// While another session holds a build's lock on the table, the server is still canceling the failed build, or

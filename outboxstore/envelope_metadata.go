@@ -21,8 +21,8 @@ func metadataToStore(ctx context.Context, msg *message.Message) map[string]strin
 	metadata := withTraceContext(ctx, msg)
 
 	// Prefer the message's own context. If that does not come from a handler, use the context of the Append call.
-	id, handling := delivery.CorrelationID(msg.Context())
-	if !handling {
+	id, fromHandler := delivery.CorrelationID(msg.Context())
+	if !fromHandler {
 		id, _ = delivery.CorrelationID(ctx)
 	}
 	if id == "" || metadata[delivery.CorrelationKey] != "" {
@@ -62,7 +62,7 @@ func withTraceContext(ctx context.Context, msg *message.Message) map[string]stri
 	// Fields lists the metadata keys that the propagator writes, such as traceparent. If the message has any of them,
 	// its producer has already chosen a trace context.
 	for _, field := range propagator.Fields() {
-		if _, own := msg.Metadata[field]; own {
+		if _, present := msg.Metadata[field]; present {
 			return msg.Metadata
 		}
 	}

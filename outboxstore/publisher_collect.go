@@ -50,12 +50,12 @@ func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage 
 // collect implements Collect for Store and Memory.
 func collect(ctx context.Context, store appender) (context.Context, func(ctx context.Context) error) {
 	c := &collector{work: store.UnitOfWork()}
-	stageAll := func(ctx context.Context) error {
+	insertAll := func(ctx context.Context) error {
 		// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
 		// otherwise apply to the other messages.
 		return insertCollected(output.WithoutDelay(ctx), store, c.closeAndList())
 	}
-	return context.WithValue(ctx, collectorKey{}, c), stageAll
+	return context.WithValue(ctx, collectorKey{}, c), insertAll
 }
 
 // collectorOf returns the message buffer that Collect put in ctx. It returns nil if there is none,

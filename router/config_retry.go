@@ -121,16 +121,16 @@ func (c SubscriberConfig) mergedRetry(router Retry) Retry {
 // backoffSchedule returns r.Pauses, or the default schedule if neither Pauses nor MaxAttempts is set. The
 // default omits delays longer than half of the retention, so that the inbox rows that a retry
 // relies on are not purged before it runs.
-func (r Retry) backoffSchedule(keep Retention) []time.Duration {
+func (r Retry) backoffSchedule(retentions Retention) []time.Duration {
 	if r.Pauses != nil || r.MaxAttempts != 0 {
 		return r.Pauses
 	}
 
 	// A negative retention is indefinite. If processed messages are retained indefinitely, the remaining limit is
 	// keep.Dead, after which a message's failure count is purged.
-	retention := keep.Processed
+	retention := retentions.Processed
 	if retention <= 0 {
-		retention = keep.Dead
+		retention = retentions.Dead
 	}
 
 	tooLong := func(delay time.Duration) bool { return retention > 0 && delay*2 > retention }

@@ -91,7 +91,7 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 
 	decode := h.decoder.Load()
 	if decode == nil {
-		stored.DecodeErr = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
+		stored.DecodeErr = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message decoded")
 		return
 	}
 
@@ -101,19 +101,19 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 		}
 	}()
 
-	again, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
+	decoded, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
 	if err != nil {
 		stored.DecodeErr = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
 		return
 	}
 
-	msg.UUID = again.UUID
-	msg.Payload = again.Payload
-	msg.Metadata = again.Metadata
+	msg.UUID = decoded.UUID
+	msg.Payload = decoded.Payload
+	msg.Metadata = decoded.Metadata
 
 	// The delivery keeps the decoded payload. It is a copy, because a middleware can modify msg.Payload, and it is
 	// not nil even if the payload is empty.
-	stored.DecodedPayload = append([]byte{}, again.Payload...)
+	stored.DecodedPayload = append([]byte{}, decoded.Payload...)
 
 	// The row's ID was generated, so the message must now be deduplicated by its decoded ID, and it has not passed
 	// the subscriber decorators yet. Rows written by earlier releases lack these two flags.

@@ -32,28 +32,28 @@ func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 	}
 
 	p := &s.plan
-	hold := s.orderedHold(msg)
-	_, hold.Partitioned = p.transport.Partition(msg.Context())
-	if hold.Partitioned {
+	ordering := s.orderedHold(msg)
+	_, ordering.Partitioned = p.transport.Partition(msg.Context())
+	if ordering.Partitioned {
 		// In a rolling deployment, package kafka may have stored earlier messages under their record's key. RecordKeys
 		// lets the inbox keep those messages and this one together.
-		if hold.DefaultKey != "" && p.spec.cfg.OrderingKey == nil {
-			hold.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
+		if ordering.DefaultKey != "" && p.spec.cfg.OrderingKey == nil {
+			ordering.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
 		}
-		return hold
+		return ordering
 	}
 
-	hold.TopicKey = p.topicKey(hold)
+	ordering.TopicKey = p.topicKey(ordering)
 
 	// Without a generated key, later messages may overtake a failed message. They still must not overtake the messages
 	// that a pause has stored in the inbox, which Backlog tracks. A handler with a Joiner is excluded for the reason
 	// that orderedHold gives.
-	if hold.DefaultKey == "" && p.spec.cfg.Joiner == nil {
-		hold.AckDelay = p.ackDelay()
-		hold.Backlog = s.updatePausedBacklog(msg)
+	if ordering.DefaultKey == "" && p.spec.cfg.Joiner == nil {
+		ordering.AckDelay = p.ackDelay()
+		ordering.Backlog = s.updatePausedBacklog(msg)
 	}
 
-	return hold
+	return ordering
 }
 
 // recordHold returns the Hold for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka
@@ -61,7 +61,7 @@ func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 func (s *subscription) recordHold(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 	record := introspect.RecordIn(msg.Context())
-	hold := delivery.OrderingPlan{ArrivedAt: delivery.BrokerInfoIn(msg.Context()).ArrivedAt}
+	ordering := delivery.OrderingPlan{ArrivedAt: delivery.BrokerInfoIn(msg.Context()).ArrivedAt}
 
 	// byPartition means that a failed message is stored, and that a message without an ordering key gets the key of
 	// its partition. That is not possible with OrderingKey and Retry.Aside off, where storesKeyedFailures is false. The
@@ -71,29 +71,30 @@ func (s *subscription) recordHold(msg *message.Message) delivery.OrderingPlan {
 
 	// The remaining fields serve only the keys that the router derives from the record.
 	if !byPartition && !p.usesRecordKeys() {
-		return hold
+		return ordering
 	}
 
 	// The message stays unacked instead of being stored in two cases. If a wrapper has hidden the record, its key
 	// is unknown, and later messages could overtake the stored one. If a wrapper has added context values, the
 	// retry would lack them, and could fail.
-	hold.LeavesUnacked = record == nil || (!p.transport.LacksForeignContextValues && introspect.HasOwnValues(msg.Context(), s.ctx))
-	if hold.LeavesUnacked {
+	mayHaveAddedValues := !p.transport.LacksForeignContextValues
+	ordering.LeavesUnacked = record == nil || (mayHaveAddedValues && introspect.HasOwnValues(msg.Context(), s.ctx))
+	if ordering.LeavesUnacked {
 		s.logContextValuesOnce.Do(func() { logKafkaContextValues.Log(s.router.logger, s.logFields()) })
 	}
 	if record == nil {
-		return hold
+		return ordering
 	}
 
 	if !hasOrderingKey {
-		hold.RecordKeys = s.recordKeys(record)
+		ordering.RecordKeys = s.recordKeys(record)
 	}
-	hold.AckDelay = p.holdLimit()
+	ordering.AckDelay = p.holdLimit()
 	if byPartition {
-		hold.DefaultKey = s.cachedPartitionKey(record.Partition)
+		ordering.DefaultKey = s.cachedPartitionKey(record.Partition)
 	}
 
-	return hold
+	return ordering
 }
 
 // recordKeys returns the ordering keys under which a record can be stored. A record without a key has none.
@@ -178,7 +179,8 @@ func (s *subscription) updatePausedBacklog(msg *message.Message) *delivery.Backl
 	storesPaused := p.receivesStored && s.router.store.pauses != nil && !p.transport.KeepsBacklog()
 
 	// A backlog is tracked only if messages arrive one at a time, and may overtake a failed message.
-	if !storesPaused || p.onBackoff == failHold || p.transport.Concurrent {
+	needsBacklog := storesPaused && p.onBackoff != failHold && !p.transport.Concurrent
+	if !needsBacklog {
 		return nil
 	}
 
@@ -218,7 +220,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 
 	// A subscriber that rescues has its messages stored when they are near the broker's delivery limit. Later messages
 	// must then wait behind them, so it needs a key even where failed messages stay unacked.
-	rescues := s.rescueDone.Load() != nil
+	offersRescue := s.rescueDone.Load() != nil
 
 	holdsFailed := p.onBackoff == failHold || p.onBackoff == failHoldUntilConcurrent
 	if !holdsFailed {
@@ -236,7 +238,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 	switch {
 	case partitioned:
 		key = partitionKey(p.spec.topic, partition)
-	case p.transport.Concurrent || (!p.transport.IsSingleSequence && !rescues):
+	case p.transport.Concurrent || (!p.transport.IsSingleSequence && !offersRescue):
 		// The topic is not known to be a single sequence (Flat), so one key for it could block unrelated messages.
 		return delivery.OrderingPlan{}
 	default:
@@ -246,8 +248,10 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 	// A failed message stays unacked in the broker instead of being stored in two cases. First, the
 	// subscriber's ordering is unknown. Second, OrderingKey is set and Retry.Aside is Off: the
 	// whole topic must then wait, but a stored message would block only its own key.
-	unacked := p.onBackoff == failHoldUntilConcurrent || (p.spec.cfg.OrderingKey != nil && !p.storesKeyedFailures)
-	if unacked && !rescues {
+	orderingUnknown := p.onBackoff == failHoldUntilConcurrent
+	wholeTopicWaits := p.spec.cfg.OrderingKey != nil && !p.storesKeyedFailures
+	unacked := orderingUnknown || wholeTopicWaits
+	if unacked && !offersRescue {
 		return delivery.OrderingPlan{}
 	}
 
@@ -273,7 +277,8 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 // one second.
 func (s *subscription) limitToAckDeadline(msg *message.Message) {
 	t := &s.plan.transport
-	if !t.CancelsAtDeadline || t.AckDeadline <= 0 || !s.plan.hasInbox {
+	cancelsAtKnownDeadline := t.CancelsAtDeadline && t.AckDeadline > 0
+	if !cancelsAtKnownDeadline || !s.plan.hasInbox {
 		return
 	}
 
@@ -371,7 +376,7 @@ func (h *handler) recordKeyChange(msg *message.Message, key string) {
 		return
 	}
 
-	if receipt := delivery.BrokerInfoIn(msg.Context()); receipt.IsOrderedByKey && receipt.OrderingKey != key {
+	if brokerInfo := delivery.BrokerInfoIn(msg.Context()); brokerInfo.IsOrderedByKey && brokerInfo.OrderingKey != key {
 		h.sawChangedKey.Store(true)
 		h.logChangedKeyOnce.Do(func() { logOrderingKeyChanged.Log(h.logger, h.logFields()) })
 	}

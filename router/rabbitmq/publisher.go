@@ -152,8 +152,8 @@ func (p *Publisher) sendBatch(b *batch) (unsent int) {
 	// A suspect must be the only message in flight. acquireSuspectLock therefore makes a suspect wait for all other
 	// batches, and makes other batches wait for a suspect. The batch holds that lock and its slots until b.awaitResults
 	// has the results.
-	endAdmission := p.acquireSuspectLock(b)
-	b.cleanups = append(b.cleanups, releaseSlots, endAdmission)
+	releaseSuspectLock := p.acquireSuspectLock(b)
+	b.cleanups = append(b.cleanups, releaseSlots, releaseSuspectLock)
 
 	// A broker that is low on memory or disk space stops reading from publishers. Fail now, instead of waiting for
 	// ConfirmTimeout.

@@ -93,7 +93,7 @@ func (h *Harness) startStep(
 //
 // If the optional channel earlier receives first, awaitStep returns while s is still running. startBatch needs that,
 // because a message that is queued for a batch cannot finish until the rest of the batch is sent.
-func (h *Harness) awaitStep(s *step, earlier <-chan struct{}) error {
+func (h *Harness) awaitStep(s *step, stopWaiting <-chan struct{}) error {
 	// An earlier call has already found the step done or held, and has recorded its deliveries.
 	if s.doneOrHeld {
 		return nil
@@ -101,7 +101,7 @@ func (h *Harness) awaitStep(s *step, earlier <-chan struct{}) error {
 
 	done := false
 	select {
-	case <-earlier:
+	case <-stopWaiting:
 		return nil
 	case s.hold = <-s.holds:
 		s.holdEnd = h.clock.after(s.hold.delay)
@@ -208,7 +208,8 @@ func (s *step) Batched() <-chan struct{} {
 // It recognizes them by a frame of package middleware, whose stages surround every handler.
 func handlerStacks() string {
 	buf := make([]byte, 1<<20) // runtime.Stack truncates what does not fit
-	n := runtime.Stack(buf, true)
+	const allGoroutines = true
+	n := runtime.Stack(buf, allGoroutines)
 
 	stacks := strings.Split(string(buf[:n]), "\n\n")
 	stacks = slices.DeleteFunc(stacks, func(stack string) bool {

@@ -103,15 +103,15 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	// marks therefore stops checking when it has found as many ready rows with a key as the argument checked says, and
 	// reports the rest as blocked. If the claim has already failed to lease one of the tenant's rows (t.leaseFailed),
 	// it needs the spare rows as replacements, so all rows are checked.
-	checked := limit
+	maxChecks := limit
 	statement, marked := s.chooseStatement("oldest")
 	if marked {
 		if !t.leaseFailed {
-			checked = want + 1 // the extra row shows that the tenant still waits
+			maxChecks = want + 1 // the extra row shows that the tenant still waits
 		}
 
 		from := s.marks.beginTurn(t.name)
-		args = append(args, from.Due, from.Seq, checked)
+		args = append(args, from.Due, from.Seq, maxChecks)
 	}
 
 	found := 0
@@ -137,7 +137,7 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	}
 
 	// If the statement has reached its limit of checks, the rows that it reports as blocked may be ready.
-	t.hasUncheckedRows = checked <= len(t.rows) && len(t.rows) < found
+	t.hasUncheckedRows = maxChecks <= len(t.rows) && len(t.rows) < found
 	t.hasMoreRows = found == limit
 
 	// The page is full, but too many of its rows are blocked. Later rows may have other ordering keys.

@@ -66,12 +66,12 @@ const skipRootsPeriod = time.Second
 // NewTracer returns a tracer for an operation such as "process".
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
-	_, off := provider.(noop.TracerProvider)
+	_, isNoop := provider.(noop.TracerProvider)
 	t := &Tracer{
 		tracer:          provider.Tracer(Scope),
 		operation:       operation,
 		kind:            trace.WithSpanKind(kind),
-		hasNoopProvider: off,
+		hasNoopProvider: isNoop,
 		created:         time.Now(),
 	}
 
@@ -116,10 +116,10 @@ func (t *Tracer) startWithoutProvider(
 	describe func() (string, []attribute.KeyValue),
 ) (context.Context, trace.Span) {
 	now := time.Since(t.created)
-	idle := now < time.Duration(t.skipRootsUntil.Load())
+	skipsRoots := now < time.Duration(t.skipRootsUntil.Load())
 	// Only a span without a parent is skipped. If ctx has a span, such as that of an in-process publisher, returning
 	// ctx unchanged would give that span to the handler.
-	if idle && !trace.SpanContextFromContext(ctx).IsValid() {
+	if skipsRoots && !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, noopSpan
 	}
 
