@@ -28,7 +28,7 @@ type filter struct {
 
 	minAge           time.Duration // Older, parsed
 	timeRange        timeRange     // From and To, parsed
-	skipsDueMessages bool          // set for "Retry now", which ignores messages that are already due
+	skipsDueMessages bool          // set for "Retry now", so that the scans omit messages that are already due
 	after            cursor        // where the list continues; zero for the first page
 }
 
@@ -62,6 +62,7 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		return f, errors.New(`the parameter "payload" or "metadata" is repeated; use each at most once`)
 	}
 
+	// Reject text that no row can contain. The limit for errors serves for all four fields.
 	for _, text := range []struct{ name, value string }{
 		{"consumer", f.Consumer},
 		{"topic", f.Topic},
@@ -194,6 +195,7 @@ func (f filter) IgnoringCase() template.URL {
 	return f.Query()
 }
 
+// isValidSearch reports whether q passes validation. The two labels would only appear in the error's text.
 func isValidSearch(q search.Query) bool { return q.Validate("payload", "metadata") == nil }
 
 // Continued reports whether the list starts at a cursor.

@@ -23,7 +23,7 @@ type Dialect struct {
 	Classify func(error) Class
 
 	names    Names // as passed to WithNames, without defaults
-	stepwise bool  // see Stepwise
+	stepwise bool  // a named statement may consist of several SQL statements, as on MySQL; see Stepwise
 }
 
 // SchemaVersion is the minimum schema version that this release of the library requires.
@@ -51,7 +51,7 @@ func (d Dialect) Validate() error {
 	}
 	err := d.Names().validate()
 
-	// Both problems are reported together.
+	// The error for a schema on SQLite is added to that for invalid names, so that the user sees both.
 	if d.Name == SQLite.Name && d.names.Schema != "" {
 		err = errors.Join(err, fmt.Errorf("dialect: Names.Schema is %q, but SQLite has no schemas; leave it empty", truncateForError(d.names.Schema)))
 	}

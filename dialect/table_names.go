@@ -117,7 +117,8 @@ func (n Names) Rewrite(sql string) string { return n.rewrite(sql, quote) }
 // Rewrite is like [Names.Rewrite], but uses the dialect's names and its database's identifier
 // quotes.
 func (d Dialect) Rewrite(sql string) string {
-	// Only MySQL and its copies are stepwise, and MySQL quotes identifiers with backticks.
+	// Only the MySQL dialect and copies of it have stepwise set, so the flag identifies MySQL, which quotes identifiers
+	// with backticks.
 	if d.stepwise {
 		return d.names.rewrite(sql, func(name string) string { return "`" + name + "`" })
 	}

@@ -30,8 +30,8 @@ func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
 // insertSplitMarker inserts the consumer's split marker, an inbox row with the reserved ID [rowformat.SplitMarker].
 //
 // The row is stored under the name of the consumer's dead hook. Under the consumer's own name, a later rename would
-// mistake it for a message of the former name. The statement name_consumer inserts the row unless it exists, in a
-// state that is never purged.
+// mistake it for a message of the former name. The statement insertMarker (name_consumer in the SQL) inserts the row
+// unless it exists, in a state that is never purged.
 func (s *sqlDedup) insertSplitMarker(ctx context.Context, consumer string) error {
 	return s.db.Run(ctx, s.sql.insertMarker, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
 }
@@ -43,7 +43,7 @@ func (s *sqlDedup) copySplitMarker(ctx context.Context, former, consumer string)
 	if err != nil {
 		return err
 	}
-	if state == "" {
+	if state == "" { // the former name has no marker
 		return nil
 	}
 

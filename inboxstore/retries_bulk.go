@@ -15,8 +15,8 @@ import (
 // same result as changing them in order of their row numbers. An intake's inbox rows are changed one at a time.
 //
 // Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
-// broker's message in the retry queue, which has none. In statement names, "ledger" and "unstage" refer to inbox
-// rows, "forget" deletes failure counts, and "unpostpone" deletes stored rows.
+// broker's message in the retry queue, which has none. In statement names, "begin" inserts inbox rows, "unstage"
+// deletes them, "forget" deletes failure counts, and "unpostpone" deletes stored rows.
 
 // usesBulk reports whether n messages are changed with the statements of bulk.sql.
 func (s *inPlaceTransitions) usesBulk(n int) bool {
@@ -32,8 +32,8 @@ type recordJSON struct {
 	Metadata string `json:"metadata,omitempty"`
 }
 
-// toJSON returns the JSON form of r, without metadata. Only a confirmed idempotency key counts, because an unconfirmed
-// one may be wrong.
+// toJSON returns the JSON form of r, without metadata. The statements use the idempotency key only if
+// [record.confirmedKey] has it, because an unconfirmed key may be wrong.
 func (r *record) toJSON() recordJSON {
 	w := recordJSON{Seq: r.seq}
 	if r.confirmedKey().IdempotencyKey != "" {
@@ -53,7 +53,8 @@ func recordsJSON(records []*record) []recordJSON {
 	return rows
 }
 
-// execRecords runs a statement of bulk.sql, unless there are no rows.
+// execRecords runs a statement of bulk.sql, unless there are no rows. The first argument of the statement is rows, as
+// JSON, and args follow it.
 func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows []recordJSON, args ...any) (err error) {
 	if len(rows) > 0 {
 		_, err = s.db.Exec(ctx, name, append([]any{sqlrun.JSON(rows)}, args...)...)
@@ -152,14 +153,17 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 		return nil, err
 	}
 
+	// An accepted message needs its inbox row again. The statement skips a message whose ID or idempotency key already
+	// has one.
 	if len(accepted) > 0 {
 		if _, err := s.db.Exec(ctx, stmtInsertReplayedInboxRows, seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
 			return nil, err
 		}
 	}
 
-	// requeue_records gives the rows new numbers, and returns those. It skips an accepted message that got no inbox
-	// row, and a broker's message whose ID is already in the retry queue.
+	// requeue_records makes the rows due now, resets their attempts, and gives them new numbers. It returns the new
+	// number and the queue of each. It skips an accepted message that got no inbox row, and a broker's message whose ID
+	// is already in the retry queue.
 	var requeued []recordJSON
 	err = s.eachRecord(ctx, "requeue_records", recordsJSON(chosen), func(scan sqlrun.Scan) error {
 		var row recordJSON
@@ -216,7 +220,7 @@ func (s *inPlaceTransitions) chooseReplays(
 			continue
 		}
 
-		if r.origin.Broker { // it gets no inbox row, so its key stays free
+		if r.origin.Broker { // the message gets no inbox row, so it takes only its ID, ids[0], and not its key
 			usedIdentities.add(ids[0])
 			chosen = append(chosen, r)
 			continue
@@ -270,9 +274,10 @@ func (s *inPlaceTransitions) giveUpMany(
 			rest = append(rest, r.seq)
 		case isProcessedOrAccepted(states[r.seq]): // the retry is redundant, and is skipped
 		case rowformat.IsRetryQueue(r.queue):
-			earlier.add(ids[0])
+			earlier.add(ids[0]) // only the ID, because a retry has no inbox row that holds its key
 			retries = append(retries, r)
 		default:
+			// The message is an accepted one. A dead message has no inbox row, not even in its intake.
 			if err := s.rows.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
 				return nil, nil, err
 			}
@@ -281,7 +286,8 @@ func (s *inPlaceTransitions) giveUpMany(
 		}
 	}
 
-	// A retry has no inbox row. Inserting one shows that no other delivery has or is processing the message.
+	// A retry has no inbox row. If one can be inserted, no other delivery has processed the message or is processing
+	// it.
 	inserted, free, err := s.insertInboxRows(ctx, retries)
 	if err != nil {
 		return nil, nil, err
@@ -325,7 +331,8 @@ func (s *inPlaceTransitions) insertInboxRows(
 		return compareInsertOrder(ids[a], ids[b])
 	})
 
-	// Retries can share an idempotency key. The first of them inserts it for all.
+	// Retries can share an idempotency key, but only one inbox row can have it. The first of them, its holder, is
+	// inserted with the key, and the others without it.
 	rows := recordsJSON(records)
 	lastIdentity := func(r *record) identity { return ids[r][len(ids[r])-1] } // the idempotency key, or else the ID
 	holders := map[identity]*record{}
@@ -337,6 +344,7 @@ func (s *inPlaceTransitions) insertInboxRows(
 		}
 	}
 
+	// begin_records skips a row that conflicts with an existing inbox row, and returns the IDs of the inserted rows.
 	insertedIDs := identitySet{}
 	err = s.eachRecord(ctx, "begin_records", rows, func(scan sqlrun.Scan) error {
 		var key inbox.Key
@@ -345,7 +353,8 @@ func (s *inPlaceTransitions) insertInboxRows(
 		return err
 	})
 
-	// A record is free if its own inbox row was inserted, and so was that of the record that carried its key.
+	// A record is free if its own inbox row was inserted, and so was that of its key's holder. The first of a record's
+	// identities is its message ID.
 	free = map[int64]bool{}
 	for _, r := range records {
 		if insertedIDs[ids[r][0]] {

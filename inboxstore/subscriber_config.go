@@ -90,6 +90,7 @@ func (c *SubscriberConfig) setDefaults() {
 	}
 }
 
+// validate returns all invalid settings in one error. It rejects zero for most fields, so call setDefaults first.
 func (c SubscriberConfig) validate() error {
 	var errs []error
 	addError := func(format string, args ...any) {

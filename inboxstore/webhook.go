@@ -189,15 +189,16 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.accept(w, r, id, sent, body)
 }
 
-// explainMissingID returns the response to an event without an ID. idErr is the error of [WebhookConfig.ID], or nil. It
-// may contain private details, so only a JSON syntax error is quoted, and only if the body itself is invalid JSON.
+// explainMissingID returns the response to an event without an ID. idErr is the error of [WebhookConfig.ID], or nil if
+// the store has rejected an empty ID. idErr may contain private details, so only a JSON syntax error is quoted, and
+// only if the body itself is invalid JSON.
 func (h *webhook) explainMissingID(r *http.Request, body []byte, idErr error) string {
 	const noID = "the event has no valid ID"
 	var syntax *json.SyntaxError
 	switch {
 	case errors.As(idErr, &syntax) && !json.Valid(body):
 		return "the body is invalid JSON: " + syntax.Error()
-	case h.cfg.ID != nil && declaresJSON(r): // the function may have replaced or ignored its decoder's error
+	case h.cfg.ID != nil && declaresJSON(r): // cfg.ID may have replaced or ignored its decoder's error
 		if err := json.Unmarshal(jsonedit.ToUTF8(body), new(json.RawMessage)); err != nil {
 			return noID + ", and its body is invalid JSON: " + err.Error()
 		}
@@ -206,10 +207,10 @@ func (h *webhook) explainMissingID(r *http.Request, body []byte, idErr error) st
 	return noID
 }
 
-// rewindBody rewinds the request body for the next callback. The previous callback may have read only
-// part of it.
+// rewindBody rewinds the request body for the next callback, because the previous callback may have read it. sent must
+// be the body that readBody has installed, whose Close method rewinds it.
 func rewindBody(r *http.Request, sent io.ReadCloser) {
-	_ = sent.Close() // rewinds the body and cannot fail
+	_ = sent.Close() // cannot fail
 	r.Body = sent
 }
 

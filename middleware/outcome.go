@@ -52,14 +52,14 @@ func reportDuplicate(
 	logDuplicateProcessed.Log(logger, fields)
 }
 
-// reportingResult wraps next, the middleware that commits the handler's work, and records its result in
-// the [delivery.Delivery]. Outer middlewares can then tell whether the work was committed, even if
-// an application's middleware replaces or drops the error.
+// reportingResult wraps next, the stage that commits the handler's work, and records its result in the
+// [delivery.Delivery]. Outer middlewares can then tell whether the work was committed, even if an application's
+// middleware replaces or drops the error.
 func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		d := delivery.OfMessage(msg)
 
-		// The middleware is used without the outer stages, so nothing would read the result.
+		// The stage is used without the outer stages, so nothing would read the result.
 		if d == nil {
 			return next(msg)
 		}
@@ -68,7 +68,7 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 			return nil, err
 		}
 
-		// Clear the outcome of an earlier run. Leave then records this run as handled, duplicate or failed.
+		// Clear the outcome of an earlier run. RecordInnerResult then records this run as handled, duplicate or failed.
 		d.SetOutcome(delivery.Unknown, nil)
 		err = errDidNotReturn // remains if next panics
 		defer func() { d.RecordInnerResult(err) }()

@@ -87,8 +87,8 @@ type sessionTimeouts struct {
 }
 
 // readTimeouts returns the timeouts that are set on conn, and whether it is safe to change them. If the session has
-// set a value with SET, the undo statement sets that value again. Any other value comes from the configuration or the
-// connection string, so the undo statement uses DEFAULT.
+// set a value with SET, its restore statement sets that value again. Any other value comes from the configuration or
+// the connection string, so its restore statement uses DEFAULT.
 func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts, err error) {
 	// A pooler makes up the process ID that it tells the driver. The connection is therefore direct if the server
 	// reports the same ID. If the driver's ID cannot be read, pid stays 0, and the connection counts as pooled.
@@ -182,8 +182,9 @@ func dropInvalidIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, tabl
 		step := steps[first]
 		invalidIndexRemains = strings.HasPrefix(step.statement, "DROP")
 
-		// While another session holds a build's lock on the table, the server is still canceling the failed build, or
-		// is running another. Wait for that to end before dropping anything or concluding that nothing remains.
+		// tableLocked means that another session holds the lock that an index build takes. The server is then still
+		// canceling the failed build, or is running another. Wait for that to end before dropping anything or
+		// concluding that nothing remains.
 		if !step.tableLocked {
 			if !invalidIndexRemains {
 				return false

@@ -39,7 +39,8 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 		return
 	}
 
-	// Without a latest time, wait as long as an idle forwarder does.
+	// Without a latest time, wait as long as an idle forwarder does: one whose last quickPollCount claims found no
+	// rows.
 	wait := r.pollInterval(quickPollCount)
 	if !pace.Latest.IsZero() {
 		wait = time.Until(pace.Latest)
@@ -57,11 +58,11 @@ func claimAtGate(
 ) ([]Claimed, error) {
 	leaseToken := rand.Text()
 
-	// The gate calls Read for each row that it leases, even in a transaction that is then rolled back. Only the rows
+	// The gate calls ScanRow for each row that it leases, even in a transaction that is then rolled back. Only the rows
 	// in its final result, seqs, are returned.
 	claimedBySeq := map[int64]Claimed{}
 
-	// Mark sets these before each search, so they describe the gate's last search.
+	// AdvanceMark sets these before each search, so they describe the gate's last search.
 	var pos cursor.Position
 	var began time.Time
 

@@ -52,7 +52,7 @@ func collect(ctx context.Context, store appender) (context.Context, func(ctx con
 	c := &collector{work: store.UnitOfWork()}
 	insertAll := func(ctx context.Context) error {
 		// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
-		// otherwise apply to the other messages.
+		// otherwise apply to the messages that were published without one.
 		return insertCollected(output.WithoutDelay(ctx), store, c.closeAndList())
 	}
 	return context.WithValue(ctx, collectorKey{}, c), insertAll
@@ -109,8 +109,8 @@ func (c *collector) closeAndList() []collectedEntry {
 // tableResult.State means that the table has no such message.
 //
 // If the table has the message, its result counts, because a buffered message with the same ID is only a duplicate. If
-// only the buffer has the message, amend appends a to the buffer, and [insertCollected] applies it after inserting the
-// message. A canceled message thus gets a canceled row, as it would without the buffer.
+// only the buffer has the message, amend appends the amendment to the buffer, and [insertCollected] applies it after
+// inserting the message. A canceled message thus gets a canceled row, as it would without the buffer.
 func (c *collector) amend(ctx context.Context, a amendment, tableResult inbox.ChangeResult) inbox.ChangeResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()

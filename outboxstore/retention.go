@@ -117,7 +117,7 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 		return total, fmt.Errorf("outboxstore: %w", err)
 	}
 
-	if r.optionalTables == (optionalTables{}) { // an inbox queue
+	if r.optionalTables == (optionalTables{}) { // the store is an inbox queue, which has no optional tables
 		return total, nil
 	}
 
@@ -174,10 +174,11 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 	return kinds
 }
 
-// purgeChunk deletes up to c.Limit rows that have been in the given state for c.Age, in a separate transaction.
+// purgeChunk deletes up to c.Limit rows that have been in the given state for c.Retention, in a separate transaction.
 //
 // c.Delete runs delete_outbox from the position c.From, where the previous chunk ended, and records in c where this one
-// ends. A dialect without that statement uses the older statement "purge", which takes no position.
+// ends. It supplies the time of c.From itself, so only the row number is passed here. A dialect without that statement
+// uses the older statement "purge", which takes no position.
 func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
 	err = r.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 		if r.canResume {

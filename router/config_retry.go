@@ -126,8 +126,8 @@ func (r Retry) backoffSchedule(retentions Retention) []time.Duration {
 		return r.Pauses
 	}
 
-	// A negative retention is indefinite. If processed messages are retained indefinitely, the remaining limit is
-	// keep.Dead, after which a message's failure count is purged.
+	// A negative retention is indefinite, and 0 sets no limit here either. If processed messages are retained
+	// indefinitely, the remaining limit is retentions.Dead, after which a message's failure count is purged.
 	retention := retentions.Processed
 	if retention <= 0 {
 		retention = retentions.Dead

@@ -66,8 +66,8 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 }
 
 // addUnreadMetadata adds the metadataUnread key to the delivery's snapshot, the copy of the message that the inbox
-// stores. It is a separate function, because markUnreadable is on the stack while the handler runs, and these
-// variables would enlarge the stack of every delivery.
+// stores. It is a separate function, because markUnreadable is on the stack while the handler runs, and these variables
+// would enlarge the stack of every delivery.
 func addUnreadMetadata(ctx context.Context) {
 	unread := delivery.UnreadableIn(ctx)
 	if unread == nil {
@@ -82,8 +82,8 @@ func addUnreadMetadata(ctx context.Context) {
 }
 
 // decodeAgain runs the subscriber's current marshaler on a replayed message that could not be
-// decoded when it first arrived. On success it overwrites the ID, payload and metadata of msg. On
-// failure it sets stored.Unreadable, so that the message becomes dead again.
+// decoded when it first arrived. On success it overwrites the ID, payload and metadata of msg, and sets DecodedPayload,
+// GeneratedID and Undecorated in stored. On failure it sets stored.DecodeErr, so that the message becomes dead again.
 func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	if stored == nil || msg.Metadata[metadataUnread] == "" {
 		return
@@ -111,8 +111,9 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	msg.Payload = decoded.Payload
 	msg.Metadata = decoded.Metadata
 
-	// The delivery keeps the decoded payload. It is a copy, because a middleware can modify msg.Payload, and it is
-	// not nil even if the payload is empty.
+	// The check for a reused message ID compares DecodedPayload instead of the undecoded payload of the row. It is a
+	// copy, because a middleware can modify msg.Payload. It is not nil even for an empty payload, because nil means
+	// that nothing was decoded.
 	stored.DecodedPayload = append([]byte{}, decoded.Payload...)
 
 	// The row's ID was generated, so the message must now be deduplicated by its decoded ID, and it has not passed

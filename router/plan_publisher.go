@@ -29,10 +29,11 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 		return false
 	}
 
-	// Narrow own to the layers of which the forwarder must use one. The outermost layers can be wrappers from
-	// delay.NewPublisher, whose delays the router applies itself. The next layer must not be bypassed, so the layers
-	// inside it do not count. For a handler that was added to the embedded Watermill router, every layer counts,
-	// because the outer layers may come from AddPublisherDecorators.
+	// No warning is needed if one of the layers in own writes to an outbox, or is also a layer of target. For a handler
+	// that was added through this package's Router, only the outer layers count: any wrappers from delay.NewPublisher,
+	// whose delays the router applies itself, and the first layer after them. A match further inside would mean that
+	// the forwarder bypasses that first layer. For a handler that was added to the embedded Watermill router, every
+	// layer counts, because the outer layers may come from AddPublisherDecorators.
 	if s.addedThroughRouter {
 		own = own[:min(leadingDelays(own)+1, len(own))]
 	}
@@ -56,8 +57,8 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 // handler's own publisher would. Being another instance is no evidence of that. The handler must have a
 // publisher, and target may be nil.
 //
-// It decides whether Config.Strict rejects the warning, which requires more evidence than expectsOtherPublisher
-// has.
+// If it returns true, Config.Strict turns the warning into a startup error. That requires more evidence than the
+// warning itself, for which expectsOtherPublisher is enough.
 func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 	own := unwrap.Layers(s.publisher)
 	used := unwrap.Layers(target)

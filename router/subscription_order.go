@@ -22,10 +22,11 @@ import (
 // stored in the retry queue. failHoldUntilConcurrent changes from the first to the second when the subscriber turns
 // out to deliver concurrently. A generated key is an ordering key that names a topic or a partition.
 //
-// Kafka has two subscribers. Package kafka orders by record key (Traits.Records), and watermill-kafka
-// has one message in flight per partition (Traits.Partitioned).
+// Kafka has two subscribers. Package kafka orders by record key (Traits.OrdersRecordsByKey), and watermill-kafka has
+// one message in flight per partition (Traits.Partitioned).
 
-// holdFor returns the settings with which the retry queue keeps the order of messages from the broker.
+// holdFor returns the ordering plan for msg, a message from the broker. The stages read it to decide whether msg is
+// stored or stays unacked, if it fails or must wait behind a stored message. holdFor can also update s.pausedBacklog.
 func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 	if s.plan.transport.OrdersRecordsByKey {
 		return s.recordHold(msg)
@@ -35,8 +36,9 @@ func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 	ordering := s.orderedHold(msg)
 	_, ordering.Partitioned = p.transport.Partition(msg.Context())
 	if ordering.Partitioned {
-		// In a rolling deployment, package kafka may have stored earlier messages under their record's key. RecordKeys
-		// lets the inbox keep those messages and this one together.
+		// The subscriber is watermill-kafka. In a rolling deployment, a replica that uses package kafka may have stored
+		// earlier messages under their record's key. RecordKeys lets the inbox keep those messages and this one
+		// together.
 		if ordering.DefaultKey != "" && p.spec.cfg.OrderingKey == nil {
 			ordering.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
 		}
@@ -56,8 +58,8 @@ func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 	return ordering
 }
 
-// recordHold returns the Hold for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka
-// does. It logs once if the message's context keeps a failed message from being stored.
+// recordHold is holdFor for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka does.
+// It logs once if the message's context keeps a failed message from being stored.
 func (s *subscription) recordHold(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 	record := introspect.RecordIn(msg.Context())
@@ -89,6 +91,9 @@ func (s *subscription) recordHold(msg *message.Message) delivery.OrderingPlan {
 	if !hasOrderingKey {
 		ordering.RecordKeys = s.recordKeys(record)
 	}
+
+	// The ack of a record that is stored behind another is delayed, so that the topic's backlog does not move into the
+	// database. Unlike ackDelay, this delay can last as long as a record may stay unacked.
 	ordering.AckDelay = p.holdLimit()
 	if byPartition {
 		ordering.DefaultKey = s.cachedPartitionKey(record.Partition)
@@ -109,6 +114,8 @@ func (s *subscription) recordKeys(record *introspect.Record) delivery.RecordKeys
 	}
 }
 
+// cachedPartitionKey returns the result of partitionKey, and saves it in s.partitionKeys so that it is not built again
+// for each record.
 func (s *subscription) cachedPartitionKey(partition int32) string {
 	key, ok := s.partitionKeys[partition]
 	if !ok {
@@ -129,8 +136,8 @@ func wholeTopicKey(topic string) string {
 	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic))
 }
 
-// topicKey returns [delivery.OrderingPlan.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result of
-// orderedHold.
+// topicKey returns [delivery.OrderingPlan.TopicKey], or "" if the subscription uses no ordering keys. ordered is the
+// result of orderedHold.
 //
 // A deployment can add or remove OrderingKey while messages are stored. Some of the topic's messages then have the
 // generated key, and others have the application's keys. The inbox keeps their order by giving all of them the key
@@ -141,8 +148,9 @@ func (p *plan) topicKey(ordered delivery.OrderingPlan) string {
 
 	switch {
 	case hasGeneratedKey && hasOrderingKey:
-		// The subscription uses both kinds of keys, so it merges them only after a panic in
-		// OrderingKey; see fallbackKey.
+		// The subscription uses both kinds of keys, so a stored message with the generated key is no sign of a changed
+		// deployment. Return the key that fallbackKey gives a message after a panic in OrderingKey. The inbox then puts
+		// the topic's messages under one key only after such a panic.
 		return unknownKey(p.spec.topic)
 	case hasGeneratedKey, hasOrderingKey:
 		return cmp.Or(ordered.DefaultKey, wholeTopicKey(p.spec.topic))
@@ -165,7 +173,8 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 		plan.TopicKey = s.plan.topicKey(s.orderedHold(sample))
 	}
 
-	// With a shared limit, a delivered message can wait for a slot, so the limiter reports when its handler starts.
+	// If stored messages share a concurrency limit with the broker's messages, a delivered message can still wait for a
+	// slot. StartsLate tells the subscriber that a delivery does not mean that the handler has started.
 	plan.StartsLate = s.concurrencyLimit() > 0
 	return plan
 }
@@ -190,7 +199,8 @@ func (s *subscription) updatePausedBacklog(msg *message.Message) *delivery.Backl
 		backlog.RecordArrival(msg)
 	}
 
-	// Messages with context values of their own are never stored, so they leave no backlog.
+	// A pause never stores a message to whose context the subscriber or a wrapper has added values, because the inbox
+	// would lose those values. Such a subscriber therefore leaves no backlog.
 	if backlog.Pending() && introspect.HasOwnValues(msg.Context(), s.ctx) {
 		backlog.SetPending(false)
 	}
@@ -211,15 +221,15 @@ func (p *plan) ackDelay() time.Duration {
 // queue, and later messages are stored behind it. It returns the zero value if the subscription
 // does not preserve the order in this way.
 //
-// The messages get a generated ordering key, such as "(topic orders, partition 3)". Checking that
-// key costs one query even if no message has failed, which the concurrent messages of a handler
-// share. The context values of watermill-kafka and OpenTelemetry spans do not prevent storing a
-// message.
+// The messages get a generated ordering key, such as "(topic orders, partition 3)". Checking that key costs one query
+// even if no message has failed. The concurrent messages of a handler share that query. The context values of
+// watermill-kafka and OpenTelemetry spans do not prevent storing a message.
 func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 
-	// A subscriber that rescues has its messages stored when they are near the broker's delivery limit. Later messages
-	// must then wait behind them, so it needs a key even where failed messages stay unacked.
+	// If the subscriber has offered a [transport.Rescue], the router stores the messages that are near the broker's
+	// delivery limit. Later messages must then wait behind them, so the subscription needs a key even where failed
+	// messages stay unacked.
 	offersRescue := s.rescueDone.Load() != nil
 
 	holdsFailed := p.onBackoff == failHold || p.onBackoff == failHoldUntilConcurrent
@@ -227,8 +237,8 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 		return delivery.OrderingPlan{}
 	}
 
-	// A non-zero Hold makes every message check the retry queue on a second database connection. A
-	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
+	// A non-zero OrderingPlan makes every message check the retry queue on a second database connection. A handler that
+	// joins its subscriber's transaction (Joiner) may have only one connection.
 	if p.spec.cfg.Joiner != nil {
 		return delivery.OrderingPlan{}
 	}
@@ -239,7 +249,8 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 	case partitioned:
 		key = partitionKey(p.spec.topic, partition)
 	case p.transport.Concurrent || (!p.transport.IsSingleSequence && !offersRescue):
-		// The topic is not known to be a single sequence (Flat), so one key for it could block unrelated messages.
+		// The subscriber is concurrent, or the topic is not known to be a single sequence, so one key for the topic
+		// could block unrelated messages.
 		return delivery.OrderingPlan{}
 	default:
 		key = wholeTopicKey(p.spec.topic)
@@ -272,9 +283,9 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 }
 
 // limitToAckDeadline gives msg a deadline shortly before its subscriber stops waiting for the ack.
-// A slow handler then fails while its delivery can still be stored and acked. Otherwise the broker
-// would redeliver the message during its backoff. This applies to NATS, and the margin is at most
-// one second.
+// A slow handler then fails while its delivery can still be stored and acked. Otherwise the broker would redeliver the
+// message during its backoff. This applies to NATS, and the margin is at most one second. Without an inbox, the failure
+// cannot be stored, so msg gets no deadline.
 func (s *subscription) limitToAckDeadline(msg *message.Message) {
 	t := &s.plan.transport
 	cancelsAtKnownDeadline := t.CancelsAtDeadline && t.AckDeadline > 0
@@ -325,9 +336,11 @@ func (s *subscription) hasOrderingKey() bool {
 	return !s.request.returned.Load() && s.request.spec.cfg.OrderingKey != nil
 }
 
-// offerRecordOrder records that the subscriber reads the partitioned log source, and tells it how to
-// identify and order the records. It implements [transport.Handshake.OnRecordOrder].
+// offerRecordOrder records that the subscriber reads a partitioned log, and tells it how to identify and order the
+// records. source names the topic and the consumer group. It implements [transport.Handshake.OnRecordOrder].
 func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRules) {
+	// A handler can call Subscribe with its message's context, which still leads here. That call must not change the
+	// handler's settings.
 	if s.request.returned.Load() {
 		return rules
 	}

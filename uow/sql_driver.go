@@ -23,7 +23,7 @@ type poolDriver struct {
 // holds a default description until identifyFromConn sees a connection.
 func driverOf(db *sql.DB) *poolDriver {
 	d := new(poolDriver)
-	found, recognized := introspect.DriverOf(nil)
+	found, recognized := introspect.DriverOf(nil) // the default description
 	if db != nil {
 		found, recognized = introspect.DriverOf(db.Driver())
 	}
@@ -67,9 +67,9 @@ func (c *stdConn) rollBackIfAborted(ctx context.Context) error {
 // cancelStatement asks PostgreSQL to cancel the statement of a closed connection. The server would otherwise
 // hold the transaction's locks until that statement ends. A failure has only that effect, so it is ignored.
 func cancelStatement(ctx context.Context, native any) {
-	// Only bun's driver needs this function. target is nil if its private fields cannot be read. Unlike other
-	// unreadable dependencies, that error is not logged at startup either, because startup would then fail under
-	// Strict.
+	// Only bun's driver needs this function. target is nil if its private fields cannot be read. The error is dropped.
+	// Startup does not report it either, as it does for other dependencies, because that report would make startup fail
+	// under Strict.
 	target, _ := introspect.BunCancelTarget(native)
 	if target == nil {
 		return
@@ -119,11 +119,14 @@ func (b stdBeginner) beginOnPinnedConn(ctx context.Context, opts sql.TxOptions) 
 	return conn, err
 }
 
-// withRollbackOnFailure returns send, followed by a rollback if it fails. SQLite keeps a transaction open if a deferred
-// constraint or a reader's lock rejects its commit, or if a late cancellation interrupts its rollback.
+// withRollbackOnFailure wraps send, which commits or rolls back, so that ROLLBACK is sent on the same connection if
+// send fails. The transaction must come from beginOnPinnedConn, which sets c.watched to that connection. SQLite keeps a
+// transaction open if a deferred constraint or a reader's lock rejects its commit, or if a late cancellation interrupts
+// its rollback.
 func (c *stdConn) withRollbackOnFailure(send func() error) func() error {
 	return func() error {
 		err := send()
+		// ErrTxDone means that the transaction had already ended, so send has not reached the driver.
 		if err != nil && !errors.Is(err, sql.ErrTxDone) {
 			_, _ = c.watched.ExecContext(context.Background(), "ROLLBACK") // fails if SQLite has rolled back
 		}

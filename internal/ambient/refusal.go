@@ -59,14 +59,14 @@ type numberedRejection struct {
 }
 
 // failUnitsOfWork makes the unit of work of ctx fail, and those that this goroutine is running. A caller that ignores
-// the error would otherwise commit without the write.
+// the error would otherwise commit without the write. It returns r.
 func (r *Rejection) failUnitsOfWork(ctx context.Context) *Rejection {
 	if carrier, ok := ctx.Value(txmark.TransactionsKey{}).(Carrier); ok && carrier.HasOpen() {
 		carrier.Fail(r)
 	}
 
-	// Enclosing searches the call stack for the callback of a unit of work. Without one, no unit of work would read or
-	// delete the record.
+	// EnclosingUnitOfWork searches the call stack for the callback of a unit of work. Without one, no unit of work
+	// would read or delete the record.
 	if inUnit, _ := introspect.EnclosingUnitOfWork(); inUnit {
 		lastRejectionByGoroutine.Store(goroutineID(), &numberedRejection{number: rejectionCount.Add(1), rejection: r})
 	}
@@ -77,9 +77,9 @@ func (r *Rejection) failUnitsOfWork(ctx context.Context) *Rejection {
 // before its callback and passes it to [TakeRejectionSince], which thereby ignores earlier rejections.
 func RejectionCount() uint64 { return rejectionCount.Load() }
 
-// TakeRejectionSince returns the calling goroutine's last rejection in a callback that has just ended, or nil. before is the
-// result of [RejectionCount] from the start of that callback. Unless another unit of work encloses the caller, TakeRejectionSince
-// also deletes the goroutine's record, which would otherwise leak.
+// TakeRejectionSince returns the calling goroutine's last rejection in a callback that has just ended, or nil. before
+// is the result of [RejectionCount] from the start of that callback. Unless another unit of work encloses the caller,
+// TakeRejectionSince also deletes the goroutine's record, which would otherwise leak.
 func TakeRejectionSince(before uint64) error {
 	if rejectionCount.Load() == before { // avoids the cost of goroutineID
 		return nil
@@ -104,7 +104,8 @@ func TakeRejectionSince(before uint64) error {
 }
 
 // ForgetRejections removes the goroutine's record after a callback has panicked. [TakeRejectionSince] cannot do that,
-// because the stack still has the callback's frames, which it would take for an enclosing unit of work.
+// because the stack still has the callback's frames, which it would take for an enclosing unit of work. before is as
+// for TakeRejectionSince, and only saves the cost of goroutineID if there was no rejection.
 func ForgetRejections(before uint64) {
 	if rejectionCount.Load() != before {
 		lastRejectionByGoroutine.Delete(goroutineID())

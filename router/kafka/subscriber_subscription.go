@@ -32,7 +32,7 @@ type subscription struct {
 	brokerLacksTopicIDs atomic.Bool // the broker is older than Kafka 3.1
 	logDerivedOnce      sync.Once   // for the first record without an ID
 	sawForeignCommit    atomic.Bool // a partition has started from a commit of another client, such as watermill-kafka
-	loggedIDsChanged    atomic.Bool
+	loggedIDsChanged    atomic.Bool // the warning that such a switch of clients changes message IDs was logged
 
 	scheduler          *scheduler
 	member             atomic.Pointer[member] // nil until connect has succeeded
@@ -44,8 +44,8 @@ type subscription struct {
 	lastCommitDone     chan struct{}          // closed when acks can no longer be committed
 }
 
-// newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
-// the calls of package modapi agree with the router on the features that the subscription uses.
+// newSubscription returns a subscription that does not consume yet. If ctx comes from package router, newSubscription
+// also tells the router, through package modapi, which features the subscriber has.
 func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
 	q := &subscription{
 		Subscriber:     s,
@@ -56,8 +56,8 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 		scheduler:      newScheduler(s.inFlightLimit()),
 	}
 
-	// Each Offer call tells the router that the subscriber has a feature, and returns the router's part of it.
-	// Without a router, the results are inactive.
+	// Each Offer call tells the router that the subscriber has a feature, and returns the router's answer, which turns
+	// that feature on. Without a router, the features stay off.
 	//
 	// This first offer is ordering by key. source identifies the topic and the group, so the router can recognize two
 	// subscriptions that divide the same records. The brokers are sorted, so that their order makes no difference.
@@ -73,7 +73,8 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
 	q.ctx, q.cancel = context.WithCancel(ctx)
 
-	// If the application has not chosen the limit, the router need not count messages from the inbox toward it.
+	// The router counts messages from the inbox toward an in-flight limit that the application has chosen. Tell it if
+	// the limit is only a default, or comes from WithBatches.
 	if s.cfg.InFlight == 0 || s.limitFromBatches {
 		modapi.ReportDefaultInFlight(ctx)
 	}

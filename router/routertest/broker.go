@@ -113,7 +113,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 func (publisher) Close() error { return nil }
 
 // fetchNew returns the messages that were published since the last call, and advances b.fetchedCount. They stay in the
-// log for published.
+// log, where [broker.published] reads them.
 func (b *broker) fetchNew() []publication {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -105,8 +105,8 @@ func (h *Harness) runUntilIdle() error {
 }
 
 // checkDeliveryLimitAndSync runs after each step. It fails if the call has exceeded maxDeliveries,
-// which stops an endless loop even in the middle of a round. It then syncs the clock: it reads the unfinished rows, and
-// rewrites their due_at so that a claim finds exactly the rows that are due on the harness's clock.
+// which stops an endless loop even in the middle of a round. It then syncs the clock, which reads the unfinished rows,
+// and rewrites their due_at so that a claim finds exactly the rows that are due on the harness's clock.
 func (h *Harness) checkDeliveryLimitAndSync() error {
 	if h.outcomes.deliveries > maxDeliveries {
 		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls",
@@ -118,6 +118,7 @@ func (h *Harness) checkDeliveryLimitAndSync() error {
 // awaitAndSync waits until the steps are done or held, and then syncs the clock with the rows that they have written.
 func (h *Harness) awaitAndSync(steps ...*step) error {
 	for _, s := range steps {
+		// A nil channel never ends the wait early.
 		if err := h.awaitStep(s, nil); err != nil {
 			return err
 		}
@@ -309,7 +310,7 @@ func (h *Harness) startDelivery(p *pendingMessage, batchClosed <-chan struct{}) 
 
 			// The call must return an error for a message that was never acked. Usually the handler's error is
 			// already recorded, and is more useful than this one. There is none if the router has rejected the
-			// message before it reached recordDeliveries.
+			// message before it reached the middleware recordDeliveries.
 			if h.outcomes.lastErrors[id] == nil {
 				h.outcomes.setLastError(id, fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks))
 			}

@@ -91,8 +91,8 @@ func (h *Harness) startStep(
 // awaitStep waits until s is done or held, and then records its deliveries in h.outcomes. It adds a held step to
 // h.heldSteps. For a step that is done, it calls onDone, or else returns the step's error.
 //
-// If the optional channel earlier receives first, awaitStep returns while s is still running. startBatch needs that,
-// because a message that is queued for a batch cannot finish until the rest of the batch is sent.
+// If the optional channel stopWaiting receives first, awaitStep returns while s is still running. startBatch needs
+// that, because a message that is queued for a batch cannot finish until the rest of the batch is sent.
 func (h *Harness) awaitStep(s *step, stopWaiting <-chan struct{}) error {
 	// An earlier call has already found the step done or held, and has recorded its deliveries.
 	if s.doneOrHeld {

@@ -13,8 +13,8 @@ import (
 //
 // A mark is the position from which a statement reads a tenant's rows, so that it skips old index entries; see
 // [marks]. A dialect has each statement either with marks, as NAME_marked, or without them. The two forms have
-// different arguments and columns. The results move the marks only if s.sortsLikeGo is set, because the ranges of
-// tenants are valid only if the database sorts names as Go does.
+// different arguments and columns. Tenants with adjacent names can share a mark, and form a range. The results move the
+// marks only if s.sortsLikeGo is set, because those ranges are valid only if the database sorts names as Go does.
 
 // tenantEntry is a result row of the statements tenants and newest.
 type tenantEntry struct {
@@ -70,8 +70,8 @@ const (
 )
 
 // readNewest returns the tenant of each row in a page of the rows that became due last, newest first. A tenant can
-// appear several times. A page that is not full has every due row, so readNewest then also moves the marks to those
-// rows.
+// appear several times. A page has up to s.budget.tenants rows. The statement with marks skips the rows before the
+// earliest mark. A page that is not full has every due row, so readNewest then also moves the marks to those rows.
 func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEntry, error) {
 	statement, marked := s.chooseStatement("newest")
 	if !marked {
@@ -92,22 +92,24 @@ func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEn
 }
 
 // readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows and t.hasUncheckedRows.
-// If the tenant has no due row, it removes the tenant from the gate's recent tenants. It also resets the flag Ready of
-// the tenant's mark, and can move the tenant's key cursor through readKeys.
+// If the tenant has no due row, it removes the tenant from the gate's recent tenants. It also makes the marks forget
+// that the tenant's first row is ready (see [marks.beginTurn]), and can move the tenant's key cursor through readKeys.
 func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
+	// The statement oldest returns the oldest due, unclaimed rows of the tenant, up to limit, and whether each is
+	// ready.
 	want := min(t.allowedStarts(), s.allowedStarts())
 	limit := want + spareRows
 	args := []any{s.queue, s.now, t.name, limit}
 
 	// To check an ordering key, the database reads the index entries of that key's finished rows. The statement with
-	// marks therefore stops checking when it has found as many ready rows with a key as the argument checked says, and
-	// reports the rest as blocked. If the claim has already failed to lease one of the tenant's rows (t.leaseFailed),
-	// it needs the spare rows as replacements, so all rows are checked.
+	// marks therefore stops checking when it has found maxChecks ready rows with a key, and reports the rest as
+	// blocked. If the claim has already failed to lease one of the tenant's rows (t.leaseFailed), it needs the spare
+	// rows as replacements, so all rows are checked.
 	maxChecks := limit
 	statement, marked := s.chooseStatement("oldest")
 	if marked {
 		if !t.leaseFailed {
-			maxChecks = want + 1 // the extra row shows that the tenant still waits
+			maxChecks = want + 1 // the extra row shows whether the tenant has more rows that can start
 		}
 
 		from := s.marks.beginTurn(t.name)
@@ -129,7 +131,10 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 		}
 		return nil
 	})
-	if found == 0 { // the tenant no longer needs to be served out of turn
+
+	// The recent tenants are those that started messages last, and they get extra turns. A tenant without a due row
+	// needs none. A statement that fails before its first row has the same effect.
+	if found == 0 {
 		s.removeRecentTenant(t.name)
 	}
 	if err != nil {
@@ -212,6 +217,8 @@ func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 // rows without a key. next names the following page, or is "" after the last. found reports whether the page has
 // an unblocked key.
 func (s *tenantSearch) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
+	// The statement heads returns the first row of each of the budget.keys ordering keys after page, and as many of the
+	// oldest due rows without a key.
 	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
 	statement, marked := s.chooseStatement("heads")
 	if marked {

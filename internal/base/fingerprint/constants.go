@@ -46,8 +46,9 @@ func statusRangeBeforeConstant(text []byte, i int) statusRange {
 		return noStatus
 	}
 
-	// The number must start a clause or follow a keyword, because in "order 404 NOT_FOUND" it is an ID. Passing nil as
-	// the following text keeps statusRangeAfterKeyword from taking the constant for a unit, as in "got 429 rows".
+	// The number must start a clause or follow a keyword, because in "order 404 NOT_FOUND" it is an ID.
+	// statusRangeAfterKeyword rejects a number that is followed by a unit, as in "got 429 rows". It gets nil as the
+	// following text, so that it cannot take the constant for a unit.
 	if startsClause(before) || statusRangeAfterKeyword(text, before, nil) != noStatus {
 		return httpError
 	}

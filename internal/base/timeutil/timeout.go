@@ -10,7 +10,7 @@ import (
 // that hangs cannot stop the job permanently. A fixed limit would cancel every call of a job that is merely slow.
 // The limit is therefore one minute or twice the duration of the previous call, whichever is longer. The zero value
 // is ready to use.
-type Timeout struct{ previous atomic.Int64 }
+type Timeout struct{ previous atomic.Int64 } // the duration of the previous call, as a time.Duration
 
 // Start returns the context for one call. Call done when that call returns. It releases the context, and records
 // the call's duration for the next limit.

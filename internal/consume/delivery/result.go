@@ -9,7 +9,7 @@ import (
 //
 // The application's middlewares run between those two groups. They "pass a message on" by calling the next stage, and
 // each such call is a "run". "Inside" refers to the stages within those middlewares: deduplication, transaction and
-// handler. In the names SucceededInside, Runs.Succeeded and RecordRunSuccess, "pass" has another meaning: to succeed.
+// handler.
 
 // Outcome is the result of a delivery. An ack does not imply success: failed messages are also
 // acknowledged once they are stored or dead-lettered.
@@ -43,7 +43,7 @@ type Result struct {
 	// Cause is the error of a Failed outcome. It can be stale after another outcome.
 	Cause error
 	// FailedInside is set if the latest run failed in the handler, its transaction or the deduplication, rather than in
-	// the application's middlewares around them. Any outcome other than Failed resets it. It shows that the inbox stage
+	// the application's middlewares around them. Any outcome other than Failed resets it. If it is set, the inbox stage
 	// has not skipped the message as a duplicate.
 	FailedInside bool
 	// SucceededInside is set if the latest run that reached the deduplication was handled or skipped as a duplicate. Only
@@ -70,8 +70,8 @@ type Result struct {
 //
 // An immediate retry then times out on that lock, before the handler runs. That error is transient, so it would hide
 // the real failure, and no attempt would be counted. The unit of work therefore returns the AbandonedError from
-// [Result.AbandonedBy] in its place. middleware.Retry recognizes that pointer, and repeats the retry, because the
-// handler has not run.
+// [Result.AbandonedBy] instead of the lock timeout. When middleware.Retry receives the same pointer again, it knows
+// that the handler has not run, and repeats the retry.
 type AbandonedError struct{ Err error }
 
 func (e *AbandonedError) Error() string { return e.Err.Error() }
@@ -79,7 +79,8 @@ func (e *AbandonedError) Unwrap() error { return e.Err }
 
 // Runs describes the calls that the application's middlewares have made to the next stage. Package pipeline compares it
 // with the error that the middlewares return, to detect that they have replaced or dropped an interruption. Each run
-// calls [Delivery.StartRun], and then [Delivery.RecordRunSuccess] after a success or [Delivery.RecordRunError] after an error.
+// calls [Delivery.StartRun], and then [Delivery.RecordRunSuccess] after a success or [Delivery.RecordRunError] after an
+// error.
 type Runs struct {
 	Started   bool  // there was a call
 	LastErr   error // as the middlewares received it; nil after a panic
@@ -110,9 +111,9 @@ func (d *Delivery) withResult(use func(*Result)) {
 	use(&d.result)
 }
 
-// SetOutcome records the outcome, and the cause of a failure. Any outcome other than Failed also clears FailedInside, and
-// Duplicate sets SucceededInside. Stages report Unknown before a new run, so that the previous run's outcome is not taken
-// for the new one. d may be nil.
+// SetOutcome records the outcome, and the cause of a failure. Any outcome other than Failed also clears FailedInside,
+// and Duplicate sets SucceededInside. Stages report Unknown before a new run, so that the previous run's outcome is not
+// taken for the new one. d may be nil.
 func (d *Delivery) SetOutcome(outcome Outcome, cause error) {
 	d.withResult(func(r *Result) {
 		r.Outcome = outcome
@@ -127,12 +128,12 @@ func (d *Delivery) SetOutcome(outcome Outcome, cause error) {
 	})
 }
 
-// RecordInnerResult records the result with which a run leaves the inner stages, before the application's middlewares can change
-// err. The stage that runs the handler and commits its work calls it. It sets FailedInside or SucceededInside, and clears
-// the other. d may be nil.
+// RecordInnerResult records the result with which a run leaves the inner stages, before the application's middlewares
+// can change err. The stage that runs the handler and commits its work calls it. It sets FailedInside or
+// SucceededInside, and clears the other. d may be nil.
 //
 // If err is nil, the outcome is Handled, unless the message was skipped as a Duplicate. Otherwise the outcome is
-// Failed, and Leave also sets PassedOn and updates the delivery's [Doubt].
+// Failed, and RecordInnerResult also sets PassedOn and updates the delivery's [Doubt].
 func (d *Delivery) RecordInnerResult(err error) {
 	d.withResult(func(r *Result) {
 		r.FailedInside = err != nil
@@ -176,7 +177,7 @@ func (d *Delivery) SetAbandonedBy(err *AbandonedError) {
 }
 
 // ForgetRuns resets [Result.Runs]. It is called before the application's middlewares run, so that their result is not
-// compared with the runs of an earlier try.
+// compared with the runs from before an immediate retry. d may be nil.
 func (d *Delivery) ForgetRuns() {
 	d.withResult(func(r *Result) { r.Runs = Runs{} })
 }
@@ -190,8 +191,8 @@ func (d *Delivery) StartRun() {
 	})
 }
 
-// RecordRunError records the error that the application's middlewares receive from a run. If that error counts as an attempt,
-// RecordRunError also sets Runs.Failed, which later runs do not clear. d may be nil.
+// RecordRunError records the error that the application's middlewares receive from a run. If that error counts as an
+// attempt, RecordRunError also sets Runs.Failed, which later runs do not clear. d may be nil.
 func (d *Delivery) RecordRunError(err error) {
 	failed := err != nil && !inbox.Transient(err)
 
@@ -228,7 +229,7 @@ func (d *Delivery) ExceededHandleTimeout() bool {
 // counts as an attempt. d may be nil.
 //
 // It is stricter than [Delivery.MissedAckDeadline], which reports only that the deadline has expired. A delivery can
-// miss its deadline without the handler's fault, for example if a pause has used part of the time (Shortened).
+// miss its deadline without the handler's fault, for example if a pause has used part of the time (DeadlineShortened).
 func (d *Delivery) FailedAfterFullAckDeadline() bool {
 	return d.Result().Outcome == Failed && d.MissedAckDeadline() && !d.DeadlineShortened.Load()
 }

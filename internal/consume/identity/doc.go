@@ -4,11 +4,12 @@
 // computes them after the application's middlewares. Deliveries with the same consumer and ID are
 // one message, whatever their metadata.
 //
-// The inbox stores a message as it entered. A [Strategy] names its row. [Plain] is the default, and
-// package rewriting has the strategy for middlewares that change IDs or split messages.
+// The inbox stores a message as it was before the application's middlewares. A [Strategy] chooses the ID of its row.
+// [Plain] is the default, and package rewriting has the strategy for middlewares that change IDs or split messages.
 //
 // The identity is provisional if the message has never reached the inbox stage. Such a message is
-// stored under the ID and key with which it was delivered. Without middlewares, they are final.
+// stored under the ID and key with which it was delivered. If the handler has no middlewares, that ID and key are
+// final.
 //
 // A row has an ID of the form "ID#DIGEST" only where sharing the row of ID could lose a message:
 //

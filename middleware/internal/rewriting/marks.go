@@ -62,8 +62,8 @@ func (w *Watcher) isMarkedSplitting() bool {
 	return marked
 }
 
-// markIfSplit marks the consumer as splitting, in memory and in the store, if d has given the message's own ID
-// to a part.
+// markIfSplit marks the consumer as splitting, in memory and in the store, if a middleware has given the message's own
+// ID to a part of d. A failed write is only logged, and a later call repeats it.
 func (w *Watcher) markIfSplit(d *delivery.Delivery) {
 	if !d.HasPartWithOwnID() {
 		return
@@ -95,6 +95,8 @@ func (w *Watcher) markIfSplit(d *delivery.Delivery) {
 func (w *Watcher) LoadMark(timeout time.Duration) error {
 	c := w.Consumers
 	key := w.Entered.Key
+
+	// There is nothing to read if the store has no marks, if the key is invalid, or if the mark is already known.
 	if c.Parts == nil || key.Validate() != nil || w.isMarkedSplitting() {
 		return nil
 	}

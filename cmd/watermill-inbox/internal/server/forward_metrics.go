@@ -40,7 +40,8 @@ func StartMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	}, nil
 }
 
-// Close stops observing the outbox, and shuts down the meter provider.
+// Close stops observing the outbox, and shuts down the meter provider. It ignores the provider's error: Prometheus
+// pulls the metrics, so the shutdown has nothing to send.
 func (m *Metrics) Close() {
 	m.stopObserving()
 	_ = m.provider.Shutdown(context.Background())
