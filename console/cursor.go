@@ -31,9 +31,9 @@ func (p cursor) isZero() bool { return p == cursor{} }
 // pINDEX-, as in "p1-". The consumer and the ID are escaped, because they can contain colons.
 func (p cursor) String() string {
 	// p is a copy, so clearing its scanIndex only makes the recursive call format the remaining fields.
-	if part := p.scanIndex; part != 0 {
+	if index := p.scanIndex; index != 0 {
 		p.scanIndex = 0
-		return fmt.Sprintf("p%d-%s", part, p.String())
+		return fmt.Sprintf("p%d-%s", index, p.String())
 	}
 	if p.seq != 0 {
 		return fmt.Sprintf("%d.%d", p.at.UnixMicro(), p.seq)
@@ -51,10 +51,10 @@ func parseOptionalCursor(text string) (cursor, error) {
 
 // parseCursor is the inverse of [cursor.String]. It returns errInvalidForm for invalid text.
 func parseCursor(text string) (p cursor, err error) {
-	if rest, chained := strings.CutPrefix(text, "p"); chained {
-		var part string
-		part, text, _ = strings.Cut(rest, "-")
-		p.scanIndex, err = strconv.Atoi(part)
+	if rest, hasIndex := strings.CutPrefix(text, "p"); hasIndex {
+		var index string
+		index, text, _ = strings.Cut(rest, "-")
+		p.scanIndex, err = strconv.Atoi(index)
 		if err != nil {
 			return p, errInvalidForm
 		}

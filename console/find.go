@@ -27,9 +27,9 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 
 	// Without an ID or a key, the page shows only the form. "Self" names the stored message that needs no link because
 	// its page is open, and this page has none.
-	asked := l.MessageID != "" || l.IdempotencyKey != ""
-	data := map[string]any{"Self": "", "Lookup": l, "Asked": asked}
-	if !asked {
+	hasQuery := l.MessageID != "" || l.IdempotencyKey != ""
+	data := map[string]any{"Self": "", "Lookup": l, "Asked": hasQuery}
+	if !hasQuery {
 		c.writePage(w, r, a, "find", "Find a message", data)
 		return
 	}
@@ -46,8 +46,8 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	data["Offers"] = searchOffers(cmp.Or(l.MessageID, l.IdempotencyKey), knownID, a)
 
 	// The stores reject an invalid lookup too, but their error would be reported as a failed query.
-	if invalid := l.Validate(); invalid != nil {
-		data["Why"] = invalid.Error()
+	if validationErr := l.Validate(); validationErr != nil {
+		data["Why"] = validationErr.Error()
 		c.render(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
 		return
 	}

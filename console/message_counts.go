@@ -152,8 +152,8 @@ func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) (er
 		// have been able to reach its row limit. Pending and running messages count toward that limit, because the
 		// statement scans all unfinished messages with an ordering key together.
 		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
-		uncounted := mayHaveReachedLimit && breakdown.rowsExamined < s.Delayed.N
-		s.Scheduled = limitedCount{N: breakdown.scheduled, More: s.Delayed.More || uncounted}
+		missedRows := mayHaveReachedLimit && breakdown.rowsExamined < s.Delayed.N
+		s.Scheduled = limitedCount{N: breakdown.scheduled, More: s.Delayed.More || missedRows}
 		s.delayedRetrying = breakdown.retrying
 		s.withoutFailureRecord = breakdown.withoutFailureRecord
 	}
@@ -234,7 +234,7 @@ func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) 
 
 // readConsumerCounts returns the message counts of each inbox consumer, in no particular order.
 func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err error) {
-	known := map[string]*messageCounts{}
+	byConsumer := map[string]*messageCounts{}
 	err = b.queryEach(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
 		var queue string
 		var ofQueue messageCounts
@@ -246,7 +246,8 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 		// name plus a suffix. That name is no consumer, and gets no row in the overview. A real consumer's name can
 		// end in the same way, so the name is skipped only if it has no unfinished messages.
 		_, holdsOriginals := rowformat.OriginalOwner(queue)
-		if holdsOriginals && ofQueue.Pending.N+ofQueue.Delayed.N+ofQueue.Running.N == 0 {
+		unfinished := ofQueue.Pending.N + ofQueue.Delayed.N + ofQueue.Running.N
+		if holdsOriginals && unfinished == 0 {
 			return nil
 		}
 
@@ -257,10 +258,10 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 
 		// A consumer has two queues, whose counts are added up.
 		name := rowformat.Consumer(queue)
-		s := known[name]
+		s := byConsumer[name]
 		if s == nil {
 			s = &messageCounts{Consumer: name}
-			known[name] = s
+			byConsumer[name] = s
 		}
 
 		s.Pending = s.Pending.plus(ofQueue.Pending)
@@ -275,7 +276,7 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 		return nil, err
 	}
 
-	for _, s := range known {
+	for _, s := range byConsumer {
 		all = append(all, *s)
 	}
 

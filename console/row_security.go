@@ -25,11 +25,11 @@ type rowSecurityView struct {
 // nil, so that a summary without problems is an empty list.
 func (v rowSecurityView) items() []summary.Item {
 	items := []summary.Item{}
-	for _, active := range v.active {
+	for _, finding := range v.active {
 		items = append(items, summary.Item{
 			Kind:   summary.RowSecurity,
 			Text:   "Messages may be hidden by row-level security",
-			Detail: "Cause: " + active.Cause + ". Remedy: " + active.Remedy,
+			Detail: "Cause: " + finding.Cause + ". Remedy: " + finding.Remedy,
 		})
 	}
 	return items
@@ -70,7 +70,7 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 		checked = b.unitOfWork // the boxes often share a unit of work
 
 		// Detach keeps the query out of any transaction of the application that ctx carries.
-		active, err := backend.Of(b.unitOfWork).RowSecurity(uow.Detach(ctx))
+		finding, err := backend.Of(b.unitOfWork).RowSecurity(uow.Detach(ctx))
 		if err != nil {
 			view.unread = true
 			c.logQueryError(ctx, err)
@@ -78,8 +78,8 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 		}
 
 		// Two units of work can use the same database, so report equal findings only once.
-		if active.Found() && !slices.Contains(view.active, active) {
-			view.active = append(view.active, active)
+		if finding.Found() && !slices.Contains(view.active, finding) {
+			view.active = append(view.active, finding)
 		}
 	}
 

@@ -38,24 +38,25 @@ func (m Edit) Validate() error {
 		errs = append(errs, fmt.Errorf("inbox: Edit.Payload has %d bytes, at most %d are allowed", len(m.Payload), maxEditedPayload))
 	}
 
+	const maxKeyInError = 64
 	for _, key := range slices.Sorted(maps.Keys(m.Metadata)) {
-		if fault := TextFault(key, MaxID); fault != "" {
-			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata key %q %s", Clean(key, 64), fault))
-		} else if fault := TextFault(m.Metadata[key], maxEditedMetadata); fault != "" {
-			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata[%q] %s", key, fault))
+		if problem := TextFault(key, MaxID); problem != "" {
+			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata key %q %s", Clean(key, maxKeyInError), problem))
+		} else if problem := TextFault(m.Metadata[key], maxEditedMetadata); problem != "" {
+			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata[%q] %s", key, problem))
 		}
 	}
 
-	fault := TextFault(m.By, MaxID)
+	problem := TextFault(m.By, MaxID)
 	switch {
 	case m.By == "":
-		fault = "is empty; set it to the editor's name"
-	case fault == "" && strings.ContainsAny(m.By, "\r\n"):
-		fault = "has several lines; remove the line breaks"
+		problem = "is empty; set it to the editor's name"
+	case problem == "" && strings.ContainsAny(m.By, "\r\n"):
+		problem = "has several lines; remove the line breaks"
 	}
 
-	if fault != "" {
-		errs = append(errs, fmt.Errorf("inbox: Edit.By %s", fault))
+	if problem != "" {
+		errs = append(errs, fmt.Errorf("inbox: Edit.By %s", problem))
 	}
 
 	return errors.Join(errs...)

@@ -74,8 +74,8 @@ func (e *expiryCounts) countIfSuspect(ctx context.Context, row outboxstore.Claim
 }
 
 // purge deletes the counts of finished messages; see [optional.Sweeper.Sweep].
-func (e *expiryCounts) purge(ctx context.Context, chunk int, last bool) error {
-	return e.sweeper.Sweep(ctx, e.table, chunk, last)
+func (e *expiryCounts) purge(ctx context.Context, chunk int, isLastChunk bool) error {
+	return e.sweeper.Sweep(ctx, e.table, chunk, isLastChunk)
 }
 
 // expiryBackoff is a queue whose messages back off after an expired lease.
@@ -101,20 +101,20 @@ func (s *trackedQueue) installExpiryBackoff(name string, cfg SubscriberConfig) *
 // Claim leases due messages, and returns those that can be delivered now. If a row's earlier lease has expired during a
 // delivery, Claim counts that expiry and ends the new lease with a backoff, instead of returning the row.
 func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	// started gets an entry for each row whose earlier lease has expired. The value reports whether the start
+	// expiredLeases gets an entry for each row whose earlier lease has expired. The value reports whether the start
 	// of that delivery was recorded.
-	started := map[int64]bool{}
+	expiredLeases := map[int64]bool{}
 	ctx, opts := storage.TakeOptions(ctx)
-	opts.OnExpiredLease = func(seq int64, recorded bool) { started[seq] = recorded }
+	opts.OnExpiredLease = func(seq int64, recorded bool) { expiredLeases[seq] = recorded }
 
 	rows, err := q.Source.Claim(storage.WithOptions(ctx, opts), request)
-	if len(started) == 0 {
+	if len(expiredLeases) == 0 {
 		return rows, err
 	}
 
-	rows = q.backOffCrashed(ctx, rows, started)
+	rows = q.backOffCrashed(ctx, rows, expiredLeases)
 	if opts.Gate != nil {
-		rows = q.releaseExpired(ctx, rows, started)
+		rows = q.releaseExpired(ctx, rows, expiredLeases)
 	}
 
 	return rows, err
@@ -126,11 +126,11 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 func (q *expiryBackoff) releaseExpired(
 	ctx context.Context,
 	rows []outboxstore.Claimed,
-	started map[int64]bool,
+	expiredLeases map[int64]bool,
 ) (others []outboxstore.Claimed) {
 	var releases []outboxstore.Release
 	for _, row := range rows {
-		if _, expired := started[row.Lease.Seq]; expired {
+		if _, expired := expiredLeases[row.Lease.Seq]; expired {
 			releases = append(releases, outboxstore.Release{Lease: row.Lease})
 		} else {
 			others = append(others, row)
@@ -147,9 +147,9 @@ func (q *expiryBackoff) releaseExpired(
 func (q *expiryBackoff) backOffCrashed(
 	ctx context.Context,
 	rows []outboxstore.Claimed,
-	started map[int64]bool,
+	expiredLeases map[int64]bool,
 ) []outboxstore.Claimed {
-	ready, crashed, blocked := q.splitByCrash(rows, started)
+	ready, crashed, blocked := q.splitByCrash(rows, expiredLeases)
 	if len(crashed) == 0 {
 		return rows
 	}
@@ -186,21 +186,21 @@ func (q *expiryBackoff) backOffCrashed(
 // that row is the first. A retry is deleted only after its ack, so that row is the last that has started.
 func (q *expiryBackoff) splitByCrash(
 	rows []outboxstore.Claimed,
-	started map[int64]bool,
+	expiredLeases map[int64]bool,
 ) (ready, crashed []outboxstore.Claimed, blocked []outboxstore.Release) {
-	retries := rowformat.IsRetryQueue(q.name)
+	isRetryQueue := rowformat.IsRetryQueue(q.name)
 	mayHaveRun := func(row outboxstore.Claimed) bool {
-		recorded, expired := started[row.Lease.Seq]
+		recorded, expired := expiredLeases[row.Lease.Seq]
 
 		// An accepted message often has no record of its start, because the row lock of the handler's transaction
 		// serves as the start, and a crash rolls that transaction back. Its first expired lease therefore counts
 		// without a record. From then on, the subscriber records each start of that message, so a missing record means
 		// that it did not run.
-		unrecorded := expired && !retries && unexplainedClaims(row) <= 1
+		firstExpiry := expired && !isRetryQueue && unexplainedClaims(row) <= 1
 
 		// An expired lease is no crash if this subscription is still delivering the row. A slow handler outlasts its
 		// lease and fails. Its rollback unlocks the row, and this claim takes the row before the failure is stored.
-		return (recorded || unrecorded) && !q.tracker.isDelivering(row.Lease.Seq)
+		return (recorded || firstExpiry) && !q.tracker.isDelivering(row.Lease.Seq)
 	}
 
 	// For each ordering key, find the number of the row that was running.
@@ -208,7 +208,8 @@ func (q *expiryBackoff) splitByCrash(
 	seen := map[string]bool{}
 	for _, row := range rows {
 		if key := row.Envelope.OrderingKey; key != "" {
-			if (retries || !seen[key]) && mayHaveRun(row) {
+			isCandidate := isRetryQueue || !seen[key] // of accepted messages, only the key's first
+			if isCandidate && mayHaveRun(row) {
 				running[key] = row.Lease.Seq
 			}
 			seen[key] = true

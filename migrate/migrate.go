@@ -112,7 +112,8 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	err = withPostgresLock(ctx, db, d, func() error {
-		if _, err := p.DownTo(ctx, 0); err != nil {
+		const beforeFirstMigration = 0
+		if _, err := p.DownTo(ctx, beforeFirstMigration); err != nil {
 			return explainNewerRelease(err)
 		}
 

@@ -131,9 +131,9 @@ func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, specula
 	// lease's expiry is never late.
 	start := time.Now()
 
-	// state describes the pauses under which the claim ran: the names of the paused topics, and the topic filter that
+	// pauses describes the pauses under which the claim ran: the names of the paused topics, and the topic filter that
 	// excludes them.
-	claimed, state, err := s.f.claimUnpaused(ctx, request, speculative)
+	claimed, pauses, err := s.f.claimUnpaused(ctx, request, speculative)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, specula
 
 		// A custom Source may ignore the filter, and a wrapper may not pass on the context that carries it. The row
 		// would then go to the wrong broker, or be published during a pause.
-		topicExcluded := !state.filter.Selects(c.Envelope.Topic)
+		topicExcluded := !pauses.filter.Selects(c.Envelope.Topic)
 		if topicExcluded && !blocked[key] {
 			s.warnOfIgnoredFilter(c.Envelope.Topic)
 		}
@@ -170,7 +170,8 @@ func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, specula
 		if topicExcluded || blocked[key] {
 			// The claim has counted an attempt, which a pause must not cost. While any topic is paused, it may be the
 			// reason for this release, so undo the attempt.
-			if anyPaused := len(state.pausedNames) > 0; anyPaused {
+			anyPaused := len(pauses.pausedNames) > 0
+			if anyPaused {
 				s.unwritten.uncountedReleases = append(s.unwritten.uncountedReleases, Release{Lease: c.Lease})
 			} else {
 				s.unwritten.releases = append(s.unwritten.releases, Release{Lease: c.Lease})
@@ -242,8 +243,8 @@ func (s *forwarderSession) publishFirst(ctx context.Context, lane []*leasedRow) 
 	}
 
 	// No retry can repair metadata that cannot be decoded. A dead row does not block its key, so the lane continues.
-	if fault := row.claimed.Fault; fault != nil {
-		s.rejectUndecodable(row, fault)
+	if decodeErr := row.claimed.Fault; decodeErr != nil {
+		s.rejectUndecodable(row, decodeErr)
 		return true
 	}
 

@@ -78,8 +78,8 @@ func (a amendment) validate() error {
 	checkText := func(field, text string) {
 		if text == "" {
 			errs = append(errs, fmt.Errorf("the %s is empty; pass the one that the message was published with", field))
-		} else if fault := inbox.TextFault(text, MaxText); fault != "" {
-			errs = append(errs, fmt.Errorf("the %s %s", field, fault))
+		} else if problem := inbox.TextFault(text, MaxText); problem != "" {
+			errs = append(errs, fmt.Errorf("the %s %s", field, problem))
 		}
 	}
 	checkText("topic", a.topic)
@@ -115,9 +115,9 @@ func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (in
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
 
-	found, _ := findingState(state, time.Time{}, time.Time{}) // only the exported state is needed, not its time
+	exportedState, _ := findingState(state, time.Time{}, time.Time{}) // only the exported state is needed, not its time
 	changeable := state == Pending && untried
-	return inbox.ChangeResult{State: found}, !changeable
+	return inbox.ChangeResult{State: exportedState}, !changeable
 }
 
 // amend implements Cancel and Reschedule for Store and Memory. It applies a to the stored message, or else to the

@@ -150,12 +150,14 @@ func (c *virtualConn) IsValid() bool {
 // [connLimit].
 func (c *virtualConn) ResetSession(ctx context.Context) error {
 	_, c.checkedOutInUnit = ctx.Value(txmark.TransactionsKey{}).(Carrier)
+
 	// database/sql does not tell a driver about SetMaxOpenConns, so each checkout looks for a limit. moveFrom moves the
-	// limit to db.limit, after which the statistics show none.
-	if db := c.connector; db.virtualDB.Stats().MaxOpenConnections > 0 {
-		db.router.Log.warnOnce(ctx, logLimitMisplaced, "", nil)
-		if !db.router.DryRun {
-			db.limit.moveFrom(db.virtualDB)
+	// limit to connector.limit, after which the statistics show none.
+	connector := c.connector
+	if connector.virtualDB.Stats().MaxOpenConnections > 0 {
+		connector.router.Log.warnOnce(ctx, logLimitMisplaced, "", nil)
+		if !connector.router.DryRun {
+			connector.limit.moveFrom(connector.virtualDB)
 		}
 	}
 	return nil

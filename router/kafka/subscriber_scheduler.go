@@ -111,13 +111,13 @@ func newScheduler(inFlight int) *scheduler {
 	}
 }
 
-// newPartition returns the state of a newly assigned partition. The contexts of its messages derive from ctx. setFull
+// newPartition returns the state of a newly assigned partition. The contexts of its messages derive from ctx. setFetchPaused
 // is called with true to stop fetching the partition, and with false to resume.
-func newPartition(ctx context.Context, setFull func(bool)) *partition {
+func newPartition(ctx context.Context, setFetchPaused func(bool)) *partition {
 	p := &partition{
 		stopped:           make(chan struct{}),
 		deliveriesEnded:   make(chan struct{}),
-		setFetchPaused:    setFull,
+		setFetchPaused:    setFetchPaused,
 		nextFetchPosition: kgo.EpochOffset{Epoch: unknownEpoch, Offset: unknownOffset},
 	}
 	p.ctx, p.cancel = context.WithCancel(ctx)

@@ -92,14 +92,14 @@ func (e tooEarlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNa
 // It records its decisions in t.opts.Intake, as Retained and Scoped, which the store saves with the message.
 func (t *transfer) accept(ctx context.Context) error {
 	e := t.envelope
-	in := &t.opts.Intake
+	intake := &t.opts.Intake
 
 	// If the handler has had other effects, a second pass would repeat them. The intake's inbox row must then stay
 	// when the message becomes dead.
-	in.Retained = in.HasRow() && t.effects.Any()
+	intake.Retained = intake.HasRow() && t.effects.Any()
 
-	keepsKey := in.IdempotencyKey != "" && e.IdempotencyKey == in.IdempotencyKey
-	movesKey := keepsKey && e.Tenant != in.Tenant
+	keepsKey := intake.IdempotencyKey != "" && e.IdempotencyKey == intake.IdempotencyKey
+	movesKey := keepsKey && e.Tenant != intake.Tenant
 	if !movesKey {
 		return t.insert(ctx, e)
 	}
@@ -109,8 +109,8 @@ func (t *transfer) accept(ctx context.Context) error {
 	byKey := inbox.Key{
 		Consumer:       t.opts.Target,
 		MessageID:      watermill.NewULID(),
-		Tenant:         in.Tenant,
-		IdempotencyKey: in.IdempotencyKey,
+		Tenant:         intake.Tenant,
+		IdempotencyKey: intake.IdempotencyKey,
 	}
 	duplicate, err := checkDuplicateAndRollBack(ctx, t.store, byKey)
 	if err != nil {
@@ -119,11 +119,11 @@ func (t *transfer) accept(ctx context.Context) error {
 
 	if duplicate {
 		// Under the original tenant, the store finds the earlier message, and compares the two.
-		e.Tenant = in.Tenant
-		in.Scoped = false
+		e.Tenant = intake.Tenant
+		intake.Scoped = false
 	} else {
-		e.IdempotencyKey = in.ScopedKey(t.service, t.earlierTransfers)
-		in.Scoped = true
+		e.IdempotencyKey = intake.ScopedKey(t.service, t.earlierTransfers)
+		intake.Scoped = true
 	}
 
 	return t.insert(ctx, e)
@@ -139,10 +139,10 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 		accept = t.store.AcceptOwn
 	}
 
-	call := delivery.WithStoreOptions(ctx, t.opts)
+	storeCtx := delivery.WithStoreOptions(ctx, t.opts)
 	envelope := inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
 
-	results, err := accept(call, envelope)
+	results, err := accept(storeCtx, envelope)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 		}
 
 		if !duplicate {
-			results, err = accept(call, envelope)
+			results, err = accept(storeCtx, envelope)
 			if err != nil {
 				return err
 			}

@@ -28,8 +28,8 @@ func (s stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver
 	}
 
 	s.c.hasRunStatement = true
-	if with, ok := s.Stmt.(driver.StmtExecContext); ok {
-		result, err := with.ExecContext(ctx, args)
+	if contextStmt, ok := s.Stmt.(driver.StmtExecContext); ok {
+		result, err := contextStmt.ExecContext(ctx, args)
 		return result, s.c.recordError(err)
 	}
 
@@ -43,8 +43,8 @@ func (s stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (drive
 	}
 
 	s.c.hasRunStatement = true
-	if with, ok := s.Stmt.(driver.StmtQueryContext); ok {
-		return s.c.wrapRows(with.QueryContext(ctx, args))
+	if contextStmt, ok := s.Stmt.(driver.StmtQueryContext); ok {
+		return s.c.wrapRows(contextStmt.QueryContext(ctx, args))
 	}
 
 	return s.c.wrapRows(s.Query(plainValues(args)))
@@ -53,8 +53,8 @@ func (s stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (drive
 // CheckNamedValue converts an argument as the wrapped driver would. database/sql asks the connection only if the
 // statement lacks this method, so the wrapper must do that fallback itself.
 func (s stmt) CheckNamedValue(value *driver.NamedValue) error {
-	if own, ok := s.Stmt.(driver.NamedValueChecker); ok {
-		return own.CheckNamedValue(value)
+	if checker, ok := s.Stmt.(driver.NamedValueChecker); ok {
+		return checker.CheckNamedValue(value)
 	}
 	return s.c.CheckNamedValue(value)
 }

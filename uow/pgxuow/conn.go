@@ -125,9 +125,9 @@ func (o *ownTx) sendRollback(ctx context.Context) error {
 //
 //   - The handler has already ended the transaction, perhaps with raw SQL. It returns
 //     [uow.ErrEnded], whereas pgx would report a second COMMIT as a success.
-//   - The handler left rows open, so no statement can be sent. It returns the argument openRows, which is an
-//     error for a commit and nil for a rollback.
-func (o *ownTx) endAndRelease(ctx context.Context, send func(context.Context) error, openRows error) error {
+//   - The handler left rows open, so no statement can be sent. It returns the argument openRowsErr, which is
+//     an error for a commit and nil for a rollback.
+func (o *ownTx) endAndRelease(ctx context.Context, send func(context.Context) error, openRowsErr error) error {
 	if o.pooled == nil {
 		return uow.ErrEnded
 	}
@@ -137,9 +137,9 @@ func (o *ownTx) endAndRelease(ctx context.Context, send func(context.Context) er
 		o.pooled = nil
 	}()
 
-	server := o.tx.Conn().PgConn()
-	endedByHandler := server.TxStatus() == txStatusIdle && !server.IsClosed()
-	if !endedByHandler && !server.IsBusy() {
+	pgConn := o.tx.Conn().PgConn()
+	endedByHandler := pgConn.TxStatus() == txStatusIdle && !pgConn.IsClosed()
+	if !endedByHandler && !pgConn.IsBusy() {
 		o.watch.SetKind(halfopen.Listed)
 		return o.watch.Explain(send(ctx))
 	}
@@ -151,7 +151,7 @@ func (o *ownTx) endAndRelease(ctx context.Context, send func(context.Context) er
 	if endedByHandler {
 		return uow.ErrEnded
 	}
-	return openRows
+	return openRowsErr
 }
 
 // txStatusIdle is the status of a connection outside a transaction. See ReadyForQuery in
@@ -173,8 +173,8 @@ func addPoolerRemedy(err error) error {
 		statementUnknown = "26000"
 	)
 
-	var answer *pgconn.PgError
-	if errors.As(err, &answer) && (answer.Code == statementExists || answer.Code == statementUnknown) {
+	var pgErr *pgconn.PgError
+	if errors.As(err, &pgErr) && (pgErr.Code == statementExists || pgErr.Code == statementUnknown) {
 		return fmt.Errorf("%w; behind a pooler such as PgBouncer in transaction mode, set default_query_exec_mode=exec in the connection string", err)
 	}
 	return err

@@ -91,7 +91,7 @@ func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 // rows at a time. Such a subscriber deletes all rows of a fetch once one of them is acked:
 // https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
 func SQLQueueFetchesBatches(subscriber any) (bool, error) {
-	const size = "config.SchemaAdapter.SubscribeBatchSize"
+	const batchSizeField = "config.SchemaAdapter.SubscribeBatchSize"
 	r := newFieldReader(subscriber)
 	// A queue schema is recognized by its offsets adapter, such as PostgreSQLQueueOffsetsAdapter.
 	if !strings.HasSuffix(r.typeAt("config.OffsetsAdapter").Name, "QueueOffsetsAdapter") {
@@ -99,12 +99,12 @@ func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 	}
 
 	// The application's own schema need not have this field, so its absence is not an error there.
-	_, missing := r.lookup(size)
+	_, missing := r.lookup(batchSizeField)
 	if missing && !r.typeAt("config.SchemaAdapter").In(sqlPackage) {
 		return false, r.err
 	}
 
-	n := r.int(size)
+	batchSize := r.int(batchSizeField)
 	// Only an explicit 1 is safe, because 0 selects the schema's default batch size.
-	return n != 1, r.err
+	return batchSize != 1, r.err
 }

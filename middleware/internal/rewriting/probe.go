@@ -47,9 +47,9 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 // newProbe returns the delivery for a probe. In place of the inner stages, it calls Key, which records the message's
 // key in that delivery.
 func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
-	r := s.watcher.Entered
+	entered := s.watcher.Entered
 	functions := s.watcher.Consumers.KeyFunctions
-	return r.Delivery.NewProbe(ctx, r.BeforeMiddlewares, func(msg *message.Message) { functions.Key(msg) })
+	return entered.Delivery.NewProbe(ctx, entered.BeforeMiddlewares, func(msg *message.Message) { functions.Key(msg) })
 }
 
 // probedRecord returns the record with the identity that a probe finds. The identity is unchanged if the message does
@@ -59,15 +59,15 @@ func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 	host := s.watcher.Host
 
 	// If the retry policy asks for it, CountBeforeStart stores a failure before the probe runs, because a middleware
-	// can crash the process. Uncount removes that failure afterward, so it remains only after a crash. advanceCount is
+	// can crash the process. Uncount removes that failure afterward, so it remains only after a crash. failureCount is
 	// the message's number of failures including this one, or 0 if nothing was stored.
-	advanceCount := host.CountBeforeStart()
-	if advanceCount > 0 {
+	failureCount := host.CountBeforeStart()
+	if failureCount > 0 {
 		defer host.Uncount()
 	}
 
 	// A failure from an earlier delivery remains. That delivery's probe may have crashed, so no probe runs now.
-	if advanceCount > 1 {
+	if failureCount > 1 {
 		return r
 	}
 
