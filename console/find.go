@@ -25,8 +25,8 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 		Latest:         maxKeySearch,
 	}
 
-	// Without an ID or a key, the page shows only the form. "Self" names the stored message that needs no link because
-	// its page is open, and this page has none.
+	// Without an ID or a key, the page shows only the form. The list of findings links to each stored message except
+	// "Self", the one whose page is open. This page belongs to no message, so "Self" is empty.
 	hasQuery := l.MessageID != "" || l.IdempotencyKey != ""
 	data := map[string]any{"Self": "", "Lookup": l, "Asked": hasQuery}
 	if !hasQuery {

@@ -121,7 +121,7 @@ func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error)
 // first three counts mean the same as in [messageCounts].
 type delayedBreakdown struct {
 	scheduled, retrying, withoutFailureRecord int64
-	rowsExamined                              int64 // the rows that were examined
+	rowsExamined                              int64 // scheduled plus retrying, including the retries that retrying omits
 }
 
 // fillDelayedBreakdown sets Scheduled, delayedRetrying and withoutFailureRecord in each entry of all. It counts how
@@ -129,7 +129,7 @@ type delayedBreakdown struct {
 // it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
 func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) (err error) {
 	var breakdowns map[string]delayedBreakdown
-	var end cursor
+	var end cursor // set only if listDelayedBreakdowns has reached its row limit
 	anyDelayed := slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 })
 
 	switch {
@@ -216,8 +216,9 @@ func (b *box) listDelayedBreakdowns(ctx context.Context) (map[string]delayedBrea
 	return breakdowns, end, nil
 }
 
-// scanOverviewRow reads a row of inbox_overview or outbox_overview into s. before has the destinations of the
-// columns that precede the counts.
+// scanOverviewRow reads a row of inbox_overview or outbox_overview into s. Those statements count a queue's unfinished
+// messages, each count up to maxCounted, and return the due time of the oldest pending one. before has the destinations
+// of the columns that precede the counts.
 func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) error {
 	var since storage.Time
 	if err := scan(append(before, &s.Pending.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {

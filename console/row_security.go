@@ -18,11 +18,11 @@ import (
 // rowSecurityView has an entry for each database in which policies may hide rows from the console.
 type rowSecurityView struct {
 	active []rowsecurity.Finding
-	unread bool // the query failed or timed out
+	unread bool // the query failed or timed out, so the summary reports a failed query
 }
 
-// items returns a warning for each finding. overviewData.summary appends its other items to the result, which is never
-// nil, so that a summary without problems is an empty list.
+// items returns a warning for each finding. The result is never nil. overviewData.summary appends its other items to
+// it, so a summary without problems has an empty list.
 func (v rowSecurityView) items() []summary.Item {
 	items := []summary.Item{}
 	for _, finding := range v.active {
@@ -37,7 +37,7 @@ func (v rowSecurityView) items() []summary.Item {
 
 // rowSecurityCache holds the last result.
 type rowSecurityCache struct {
-	semaphore chan struct{} // a semaphore that guards the other fields
+	semaphore chan struct{} // guards the other fields; unlike a mutex, it lets a canceled request stop waiting
 	view      rowSecurityView
 	expires   time.Time
 }

@@ -88,6 +88,8 @@ func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
 	if s.sql.errNoClock != nil {
 		return time.Time{}, s.sql.errNoClock
 	}
+
+	// The statement "clock" takes no arguments, and returns the Unix time in microseconds.
 	var micros int64
 	_, err := s.retention.sql.db.RowInReadTx(ctx, "clock", nil, &micros)
 	return time.UnixMicro(micros), err
@@ -133,8 +135,8 @@ func (g *forgetGuard) awaitPausedOrStopped(ctx context.Context) error {
 // requireStopped returns [ErrConsumerRunning] if this process runs the consumer, or if a live heartbeat lists
 // it.
 func (g *forgetGuard) requireStopped(ctx context.Context) error {
-	// The errors exclude Kafka from the advice to pause, because Kafka rejects a rewind while the consumer is only
-	// paused.
+	// The errors below advise a pause only for brokers other than Kafka, which rejects a rewind while the consumer is
+	// paused but still connected.
 	if g.observers.include(g.consumer) {
 		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
 	}
@@ -149,6 +151,7 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 		return fmt.Errorf("%w: the heartbeats of migration 6 are unavailable, so pause it even if it has stopped", ErrConsumerRunning)
 	}
 
+	// A live heartbeat takes precedence over any other error of the read, which is returned below.
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
 			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka",

@@ -37,7 +37,8 @@ const (
 	stmtInsertReplayedInboxRows = "replay_ledger"
 )
 
-// updatesInPlace reports whether the dialect has lifecycle.sql and retry.sql; see [transitions].
+// updatesInPlace reports whether a failed message can change its state within its row, instead of being copied to a new
+// one; see [transitions]. That requires lifecycle.sql and retry.sql, which are recognized by one statement each.
 func updatesInPlace(db *sqlrun.Runner) bool { return db.Has("lock_record", "postpone") }
 
 // errUnlessSupported returns nil if the dialect supports an operation, and otherwise that operation's error.
@@ -54,7 +55,7 @@ func errUnlessSupported(db *sqlrun.Runner, supported bool, format string) error 
 type escapeFunc = func(string) string
 
 // writeSeparately runs fn in a separate transaction. If the database's encoding cannot represent a character,
-// writeSeparately runs fn again with a escapeFunc that escapes the text.
+// writeSeparately runs fn again with an escapeFunc that escapes the text.
 func writeSeparately(
 	ctx context.Context,
 	db *sqlrun.Runner,
@@ -104,7 +105,8 @@ func writeInSavepoint(ctx context.Context, db *sqlrun.Runner, fn func(ctx contex
 }
 
 // peekRow scans the first row of a query, if there is one. It first runs the query without a transaction, which saves
-// round trips. Some drivers cannot do that, so after a failure it repeats the query in a separate transaction.
+// round trips. Some drivers cannot do that, so after a failure it repeats the query in a separate transaction. Without
+// a row, dest stays unchanged.
 func peekRow(ctx context.Context, db *sqlrun.Runner, name string, args []any, dest ...any) error {
 	_, err := db.RowWithoutTx(ctx, name, args, dest...)
 	return db.RetryInTx(sqlrun.IfFailed, err, func() error {

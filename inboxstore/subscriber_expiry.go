@@ -101,8 +101,9 @@ func (s *trackedQueue) installExpiryBackoff(name string, cfg SubscriberConfig) *
 // Claim leases due messages, and returns those that can be delivered now. If a row's earlier lease has expired during a
 // delivery, Claim counts that expiry and ends the new lease with a backoff, instead of returning the row.
 func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	// expiredLeases gets an entry for each row whose earlier lease has expired. The value reports whether the start
-	// of that delivery was recorded.
+	// expiredLeases gets an entry for each row whose earlier lease has expired. The value reports whether the start of
+	// that delivery was recorded. The store's claim fills the map through a callback, which is added to the options
+	// that ctx carries.
 	expiredLeases := map[int64]bool{}
 	ctx, opts := storage.TakeOptions(ctx)
 	opts.OnExpiredLease = func(seq int64, recorded bool) { expiredLeases[seq] = recorded }
@@ -143,7 +144,8 @@ func (q *expiryBackoff) releaseExpired(
 }
 
 // backOffCrashed makes the rows that may have been running during a crash back off. It also releases the later rows of
-// their ordering keys, which must not overtake them. It returns the rows that are still leased.
+// their ordering keys, which must not overtake them. It returns the rows that are still leased. expiredLeases is
+// described in Claim.
 func (q *expiryBackoff) backOffCrashed(
 	ctx context.Context,
 	rows []outboxstore.Claimed,
@@ -156,6 +158,7 @@ func (q *expiryBackoff) backOffCrashed(
 
 	consumer := rowformat.Consumer(q.name)
 	if backoffErr := q.backOff(ctx, crashed); backoffErr != nil {
+		// ErrUnsupported means that the optional table of counts is unavailable, which is no failure.
 		if !errors.Is(backoffErr, errors.ErrUnsupported) {
 			logExpiryNotRecorded.Log(q.cfg.Logger, backoffErr, watermill.LogFields{"consumer": consumer})
 		}
@@ -182,8 +185,9 @@ func (q *expiryBackoff) backOffCrashed(
 // splitByCrash separates the rows that may have been running during a crash, and the later rows of their
 // ordering keys.
 //
-// Only one row of a key was running. An accepted message is finished in its handler's transaction, so
-// that row is the first. A retry is deleted only after its ack, so that row is the last that has started.
+// Only one row of a key was running. An accepted message is finished in its handler's transaction, so the running row
+// is the key's first. A retry is deleted only after its ack, so earlier retries may remain, and the running row is the
+// last that has started.
 func (q *expiryBackoff) splitByCrash(
 	rows []outboxstore.Claimed,
 	expiredLeases map[int64]bool,
@@ -203,7 +207,7 @@ func (q *expiryBackoff) splitByCrash(
 		return (recorded || firstExpiry) && !q.tracker.isDelivering(row.Lease.Seq)
 	}
 
-	// For each ordering key, find the number of the row that was running.
+	// For each ordering key, find the Seq of the row that was running.
 	running := map[string]int64{}
 	seen := map[string]bool{}
 	for _, row := range rows {
@@ -233,8 +237,8 @@ func (q *expiryBackoff) splitByCrash(
 	return ready, crashed, blocked
 }
 
-// backOff counts an expired lease for each row, and ends the new leases with a delay, in a separate transaction. Unless
-// a message has only waited, its row also gets an error text and one more rejection.
+// backOff counts an expired lease for each row, and ends the new leases with a delay, in a separate transaction. Each
+// row also gets an error text and one more rejection, unless it is in a retry queue and has never failed.
 //
 // backOff also sets alarms, which wake this process's subscribers when the delays have passed.
 func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed) error {
@@ -267,7 +271,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 		}
 
 		for i, row := range rows {
-			n := max(1, counts[seqs[i]])
+			n := max(1, counts[seqs[i]]) // a row without a stored count has had at least this expiry
 			list[i] = backoff{
 				Seq:     seqs[i],
 				Receipt: row.Lease.Receipt,
@@ -276,6 +280,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 			}
 		}
 
+		// "back_off" changes only the rows whose lease token is still current.
 		_, err = tx.Exec(ctx, "back_off", sqlrun.JSON(list))
 		return err
 	}, uow.At(sql.LevelReadCommitted))

@@ -20,19 +20,26 @@ import (
 // rowClaim holds a subscriber's lease on a row of inbox_stored, and the state of that delivery. For a
 // message that Accept stored, it is also the value of inbox.Key.Claim.
 type rowClaim struct {
-	lease           outboxstore.Lease
-	store           *components
-	key             inbox.Key
-	acked           <-chan struct{} // closed when the message is acked
-	state           *delivery.Delivery
-	stored          delivery.Stored // the value to which state.Stored points
-	lostBeforeStart atomic.Bool     // the lease was lost while the message waited for the handler's in-flight limit
-	interrupted     atomic.Bool     // a shutdown has canceled the running handler
-	obsolete        atomic.Bool     // the message needs no lease anymore; see [rowClaim.lookUpObsolete]
-	inRetryQueue    bool            // the row is in the retry queue
-	hasOrderingKey  bool            // the row has an ordering key
-	failedBefore    bool            // an earlier delivery has failed
-	mayHaveCrashed  bool            // an earlier claim has ended without a failure
+	lease  outboxstore.Lease
+	store  *components
+	key    inbox.Key
+	acked  <-chan struct{} // closed when the message is acked
+	state  *delivery.Delivery
+	stored delivery.Stored // the value to which state.Stored points
+
+	// lostBeforeStart is set if the lease was lost while the message waited for the handler's in-flight limit. The
+	// delivery then ends with errLostBeforeStart instead of a rejection.
+	lostBeforeStart atomic.Bool
+
+	// interrupted is set if a shutdown has canceled the running handler. [trackedQueue.Release] then moves the row
+	// behind the other due messages.
+	interrupted atomic.Bool
+
+	obsolete       atomic.Bool // the message needs no lease anymore; see [rowClaim.lookUpObsolete]
+	inRetryQueue   bool        // the row is in the retry queue
+	hasOrderingKey bool        // the row has an ordering key
+	failedBefore   bool        // an earlier delivery has failed
+	mayHaveCrashed bool        // an earlier lease may have expired; see [deliverer.middlewaresRecordStart]
 
 	readNeverFailed sync.Once // sets neverFailed and neverFailedErr
 	neverFailed     bool
@@ -61,8 +68,9 @@ const (
 // String identifies the row. It never includes the lease token.
 func (c *rowClaim) String() string { return c.lease.String() }
 
-// onlyWaited implements [delivery.Stored.OnlyWaited] for a retry without counted failures. A replay resets
-// the failure count, so only the row's last error shows whether the message has ever failed.
+// onlyWaited implements [delivery.Stored.OnlyWaited] for a retry without counted failures: it reports whether the
+// message was stored only to wait, for example behind its ordering key. A replay resets the failure count, so only the
+// row's last error shows whether the message has ever failed. The first call reads that error from the store.
 func (c *rowClaim) onlyWaited() (bool, error) {
 	c.readNeverFailed.Do(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), detachedTimeout)
@@ -143,7 +151,8 @@ const (
 	withoutOutcome = false
 )
 
-// endFence records the end of that transaction.
+// endFence records the end of a transaction that beginFence has announced. outcomeStored is true if that transaction
+// has stored the delivery's outcome, which leaves the subscriber nothing to write.
 func (c *rowClaim) endFence(outcomeStored bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -194,14 +203,15 @@ func (c *rowClaim) rolledBack() bool {
 }
 
 // noteNothingToWrite records that the subscriber must not update the row, because a write outside the handler's
-// transaction has stored the outcome, or the row no longer belongs to this delivery.
+// transaction has stored the outcome, or the row no longer belongs to this delivery. It counts as a fence, so that a
+// caller of renewalState notices the change.
 func (c *rowClaim) noteNothingToWrite() {
 	c.beginFence()
 	c.endFence(withOutcome)
 }
 
-// noteRolledBack records that a handler in leased mode has stored no outcome, which counts as a rolled-back
-// transaction.
+// noteRolledBack records that a handler in leased mode has stored no outcome. It counts a fence that has ended without
+// one, so that [rowClaim.rolledBack] treats the run like a rolled-back transaction.
 func (c *rowClaim) noteRolledBack() {
 	c.beginFence()
 	c.endFence(withoutOutcome)

@@ -24,8 +24,8 @@ var errNacked = pipeline.ErrNacked
 
 // countErrorsAsAttempts is a middleware that makes the handler's errors count as attempts. A handler can get a
 // transient error from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for
-// their own, and redeliver the message indefinitely. Only errors that a stage has marked with [pipeline.MarkAsLibraryError] stay
-// transient.
+// their own, and redeliver the message indefinitely. Only errors that a stage has marked with
+// [pipeline.MarkAsLibraryError] stay transient.
 var countErrorsAsAttempts = pipeline.MapError(pipeline.CountAsAttemptUnlessLibraryError)
 
 // errorOrNack returns the error of a run whose handler has returned err. A run that has nacked msg fails even
@@ -59,7 +59,7 @@ func withReadableText(err error) (readable error) {
 		}
 	}()
 
-	_ = err.Error()
+	_ = err.Error() // called only to see whether it panics
 	return err
 }
 

@@ -55,7 +55,7 @@ func checkFilterSupport(source Source) error {
 
 	// Load the dialect's statements, to see whether it has those that filter. This does not query the database.
 	db := sqlrun.New(s.UnitOfWork(), "outbox.sql")
-	if db.Err() == nil && !canFilter(db) {
+	if db.Err() == nil && !canFilter(db) { // the source's own validation reports a dialect that does not load
 		return errDialectCannotFilter
 	}
 
@@ -67,9 +67,10 @@ func checkFilterSupport(source Source) error {
 func (f *Forwarder) usesFilter() bool { return !f.topicPauses.latest.Load().filter.SelectsAll() }
 
 // orderingKeysIfFiltered returns the ordering keys of the rows whose leases are about to end by a completion, rejection
-// or release. The caller passes the keys to the store, whose next claim then looks up their next rows directly. With a
-// topic filter, the search for such keys is slow. Without one, the store needs no help, and orderingKeysIfFiltered
-// returns nil.
+// or release. It returns nil if the forwarder has no topic filter.
+//
+// With a filter, the store's search for keys with claimable rows is slow. The caller therefore passes these keys to the
+// store, whose next claim looks up their next rows directly.
 func (s *forwarderSession) orderingKeysIfFiltered(leases []Lease) []string {
 	if !s.f.usesFilter() {
 		return nil

@@ -28,7 +28,7 @@ type leasedRow struct {
 	leaseUntil time.Time // the earliest time at which the lease can expire, on the local clock
 
 	// publishedCountAtClaim is the session's count of published rows when this row was claimed. If the count has grown
-	// when the row fails, the broker works, and the message is blamed; see
+	// when the row fails, the broker works, so the failure counts as a rejection of the message; see
 	// [forwarderSession.rejectUndecidedIfBrokerWorks].
 	publishedCountAtClaim int64
 	publishingSince       time.Time // when publishing began; zero unless the row is being published
@@ -83,10 +83,10 @@ type forwarderSession struct {
 	sawFailedOrSlowCall          bool
 
 	writeMu       sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
-	outcomesAdded wakeSignal
+	outcomesAdded wakeSignal // wakes the goroutine that writes the buffered outcomes
 	roomFreed     wakeSignal // signaled when outcomes were written, so fewer rows are held
 	claimNow      wakeSignal // signaled to claim early, such as after a notification or when the broker recovers
-	rowsUnblocked wakeSignal // signaled when the outcome of a row with an ordering key or a gate was written
+	rowsUnblocked wakeSignal // signaled when a written outcome may have freed an ordering key or a throttle's limit
 
 	partitionLoggedAt time.Time // when an unavailable partition was last logged
 }
@@ -131,8 +131,7 @@ func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, specula
 	// lease's expiry is never late.
 	start := time.Now()
 
-	// pauses describes the pauses under which the claim ran: the names of the paused topics, and the topic filter that
-	// excludes them.
+	// pauses has the names of the topics that were paused during the claim, and the topic filter that excludes them.
 	claimed, pauses, err := s.f.claimUnpaused(ctx, request, speculative)
 	if err != nil {
 		return nil, err
@@ -211,8 +210,8 @@ func (s *forwarderSession) newLeasedRow(c Claimed, claimStart time.Time) *leased
 // The lease of that claim has expired, because the publisher is stuck or a renewal failed. Publishing the row again
 // after each expiry could eventually block every worker. The caller must hold s.mu.
 func (s *forwarderSession) postponeReclaimedRow(newLease Lease, publishingSince time.Time) {
-	// The delay must start short, because a row of an inbox queue can also be reclaimed just before its delivery
-	// returns.
+	// The delay is as long as the call has run so far, between writeAllowance and a quarter of the lease. It must start
+	// short, because a row of an inbox queue can also be reclaimed just before its delivery returns.
 	delay := min(max(time.Since(publishingSince), writeAllowance), s.f.cfg.Lease/4)
 
 	// Nothing else announces the row when its delay ends. Claim again then, allowing time for the release to be
@@ -221,12 +220,15 @@ func (s *forwarderSession) postponeReclaimedRow(newLease Lease, publishingSince 
 	s.unwritten.releases = append(s.unwritten.releases, Release{Lease: newLease, Delay: delay})
 }
 
-// publishFirst publishes lane[0] and reports whether the caller can continue with the next row. lane holds
-// rows that must be published in order, so if lane[0] fails, the rest are not published. ctx is
-// canceled only when the graceful shutdown times out.
+// publishFirst publishes lane[0] and reports whether the caller can continue with the next row. lane holds rows that
+// must be published in order, so if lane[0] fails, the rest are not published. ctx is canceled only when the graceful
+// shutdown times out.
+//
+// It releases the lane without publishing if the topic is paused or backing off after failures, or if the lease may
+// have expired.
 func (s *forwarderSession) publishFirst(ctx context.Context, lane []*leasedRow) bool {
 	row := lane[0]
-	row.restOfLane = lane[1:]
+	row.restOfLane = lane[1:] // for renew, in case the publish call hangs
 
 	if s.releaseIfPaused(row) {
 		s.releaseQueued(lane)
@@ -334,7 +336,8 @@ func (s *forwarderSession) handlePublished(row *leasedRow, now time.Time) {
 	s.f.increment(s.f.metrics.Published, row.claimed)
 	s.publishedCount++
 
-	// The success outdates what the outage policy remembers of earlier failures of this row and its topic.
+	// The outage detector, the topic's circuit breaker and the throttle remember earlier failures of this row and its
+	// topic. The success makes those obsolete.
 	published := row.outageRow()
 	s.outageDetector.Forget(published.Seq)
 	s.f.breakers.RecordPublished(published)
@@ -352,7 +355,7 @@ func (s *forwarderSession) handlePublished(row *leasedRow, now time.Time) {
 // Unless the rejection makes the row dead, Hold keeps it leased until its lease expires, so that it does not
 // immediately crash another process too.
 //
-// It does not wake the writer, because a panic ends Run or RunOnce, which then write all outcomes.
+// It does not signal outcomesAdded, because a panic ends Run or RunOnce, which then write all outcomes.
 func (s *forwarderSession) handlePanic(lane []*leasedRow) {
 	row := lane[0]
 	s.f.increment(s.f.metrics.Panics, row.claimed)

@@ -204,7 +204,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			mark          mark
 		)
 
-		statement := "find"
+		statement := "find" // reads the row with this topic and message ID, and its mark
 
 		// Twice the row looked changeable but the update missed it. The transaction probably reads an old snapshot,
 		// and would get the same answer again, so read the newest version of the row.
@@ -237,8 +237,9 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
 }
 
-// updateIfUntried cancels or reschedules row seq, unless a forwarder has claimed it since it was read. metadata is the
-// row's stored metadata if that may contain a delay, and otherwise "".
+// updateIfUntried cancels or reschedules row seq, unless a forwarder has claimed it since it was read. The statement
+// "cancel" finishes the row, and "reschedule" sets its due time and metadata. metadata is the row's stored metadata if
+// that may contain a delay, and otherwise "".
 func (o *sqlOperator) updateIfUntried(
 	ctx context.Context, tx optional.Tx, a amendment, seq int64, metadata string,
 ) (changed bool, err error) {
@@ -249,7 +250,8 @@ func (o *sqlOperator) updateIfUntried(
 		args = append(args, timeutil.DueMicros(a.due), newMetadata)
 	}
 
-	// If the statement changes nothing, it returns NULL or no row.
+	// If the statement changes nothing, it returns NULL or no row. Its second column has no meaning here: PostgreSQL
+	// uses it to restore the lock timeout.
 	var changedSeq *int64
 	var ignored string
 	if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
@@ -268,6 +270,7 @@ func (o *sqlOperator) completeAmendment(ctx context.Context, tx optional.Tx, a a
 		return o.ordering.announceRowsAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 
+	// "mark" records the cancellation in outbox_messages_marks.
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil {
 		return err
 	}
@@ -275,6 +278,7 @@ func (o *sqlOperator) completeAmendment(ctx context.Context, tx optional.Tx, a a
 		return nil
 	}
 
-	// The canceled row no longer blocks its ordering key, so make the filtered claims examine that key.
+	// The canceled row no longer blocks its ordering key. EnqueueKeys makes the next claim with a topic filter look up
+	// that key directly, because such a claim is slow to find it by searching.
 	return o.ordering.rewindAndWakeAfterCommit(ctx, func() { o.ordering.cursors.EnqueueKeys([]string{*key}) })
 }

@@ -25,7 +25,7 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 		return err
 	}
 
-	// This eraser only reads, so it needs no caller context for locked rows.
+	// callerCtx stays unset, because it serves only to change rows that the caller's transaction has locked.
 	x := &eraser{operator: &s.operator, Erasure: e}
 	err := x.readSources(ctx, sources)
 	return wrap("erase", err)
@@ -58,7 +58,8 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	return nil
 }
 
-// candidates returns the candidates: the rows with the erasure's message ID or, without one, those of its tenant.
+// candidates returns the rows that the erasure may select: those with its message ID or, without one, those of its
+// tenant. addSources applies the erasure's remaining conditions.
 func (x *eraser) candidates(ctx context.Context) ([]erasableRow, error) {
 	if x.MessageID != "" {
 		return x.candidatesByID(ctx, x.MessageID)
@@ -66,9 +67,9 @@ func (x *eraser) candidates(ctx context.Context) ([]erasableRow, error) {
 	return x.candidatesByTenant(ctx)
 }
 
-// addSources adds the selected candidates to sources. It runs two statements: "read" shows which candidates are
-// selected, and "payloads" returns their payloads. An erased row has no payload left, so it only sets its source's
-// Erased flag.
+// addSources adds the candidates that the erasure selects to sources. It runs two statements on all candidates: "read"
+// returns the columns that decide the selection, and "payloads" returns the payloads. An erased row has no payload
+// left, so it only sets its source's Erased flag.
 func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasableRow) error {
 	list := sqlrun.JSON(seqsOf(candidates))
 	intact := map[int64]erasableRow{} // the selected rows that still have their payloads, by sequence number
@@ -106,7 +107,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		return err
 	}
 
-	// A custom dialect can lack the statement. The inbox then cannot compare its rows with the sources, and reports
+	// A custom dialect can lack "payloads". The inbox then cannot compare its rows with the sources, and reports
 	// them as unverified.
 	if !x.operator.canReadPayloads {
 		return nil

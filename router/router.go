@@ -92,17 +92,15 @@ type Router struct {
 	failures []error
 }
 
-// New returns a router. It opens no connections and starts no goroutines. If the configuration is
-// invalid, the error lists every problem. If logger is nil,
-// only warnings about an unsafe setup are logged, with [log/slog].
+// New returns a router. It opens no connections and starts no goroutines. If the configuration is invalid, the error
+// lists every problem. If logger is nil, only warnings about an unsafe setup are logged, with [log/slog].
 func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	if logger == nil {
 		logger = logline.Unset{}
 	}
 
-	// The policy collects the warnings about the setup, so that Config.Strict can fail the startup. attachWarningPolicy
-	// and attachName attach the policy and the router's name to logger, and also to the loggers in cfg. Both need the
-	// loggers that setDefaults fills in.
+	// The policy collects the warnings about the setup, so that Config.Strict can fail the startup. The policy and the
+	// router's name are attached to logger and to the loggers in cfg, which setDefaults must fill in first.
 	cfg.setDefaults(logger)
 	policy := cfg.newWarningPolicy()
 	logger = cfg.attachWarningPolicy(policy, logger)
@@ -228,7 +226,8 @@ func (r *Router) runEmbedded(ctx context.Context) error {
 	return err
 }
 
-// recordFailure records an error for Run or RunHandlers to return. During startup, it also begins the shutdown.
+// recordFailure records an error for Run or RunHandlers to return. During startup, it also begins the shutdown, so that
+// Run returns the error. A router that is already running continues with its other handlers.
 func (r *Router) recordFailure(err error) {
 	r.mu.Lock()
 	r.failures = append(r.failures, err)

@@ -172,7 +172,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	ages := retention.purgeAges()
 	purged := telemetry.NewPurged(r.cfg.MeterProvider)
 
-	// Each store gets a copy of these settings. The copies share one Pace.
+	// Each store gets a copy of these settings. The copies share one [purge.Pacer].
 	shared := purge.Loop{
 		Every:    retention.Every,
 		Chunk:    retention.Chunk,
@@ -276,7 +276,8 @@ func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
 	return max(0, excess), errors.Join(inboxErr, outboxErr)
 }
 
-// forwarderLoop returns a worker that runs f. Package routertest runs it step by step instead.
+// forwarderLoop returns a worker that runs f. In a test, package routertest puts a driver into ctx, and then decides
+// when f.RunOnce is called instead.
 func forwarderLoop(ctx context.Context, f *outboxstore.Forwarder) func(context.Context) error {
 	if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 		return driver.Adopt(ctx, testhook.OutboxQueue, f.RunOnce)

@@ -58,7 +58,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		t.ensureSession()
 	}
 
-	// A Request as the context marks the transaction of a handler. The pool's gate limits and observes those.
+	// The stages pass a [connpool.Request] as ctx if fn runs a handler. t retains the request, which identifies the
+	// handler in warnings. The pool's gate limits and observes the transactions of handlers.
 	if request, ok := ctx.(*connpool.Request); ok {
 		t.handlerRequest = request
 
@@ -78,8 +79,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return callbackErr
 	})
 
-	// If the session has recorded a failed statement or a conflict, add it to the error, because fn may have dropped
-	// it.
+	// If the session has recorded a failed statement or a conflict, add that to the error, because fn may have ignored
+	// it. Without a session, both calls return err unchanged.
 	err = t.session().Explain(err)
 	err = t.session().WithConflict(err)
 	err = t.concludeJoin(ctx, err, callbackRan, callbackErr)
@@ -112,7 +113,7 @@ func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, call
 		return err
 	}
 
-	// AfterCommit fails in a joined transaction, so only a dry run has hooks here.
+	// Run all hooks, from index 0. AfterCommit fails in a joined transaction, so only a dry run has hooks here.
 	t.runHooksFrom(0, wasCommitted)
 	return nil
 }

@@ -69,6 +69,8 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	if !c.hasFirstScope {
 		return scope, c.bindToScope(ctx, scope)
 	}
+
+	// If this or a later statement meets a broken transaction, the flag has the real connection discarded.
 	c.hasSecondStatement = true
 	return scope, nil
 }
@@ -105,8 +107,8 @@ func (c *virtualConn) takeSlot(ctx context.Context) (err error) {
 }
 
 // warnOfSQLConn lets a dry run warn about the first call that a unit of work makes on a *sql.Conn. Applications use a
-// Conn for session locks, and such a lock would be released before the handler's writes commit. That also applies to a
-// detached call, so it is logged too.
+// Conn for session locks, and such a lock would be released before the handler's writes commit. The same holds for a
+// call with a context from uow.Detach, so the call stack is checked for a unit of work too.
 func (c *virtualConn) warnOfSQLConn(ctx context.Context, scope Scope) {
 	if !c.connector.router.DryRun || c.loggedSQLConn {
 		return
@@ -123,8 +125,8 @@ func (c *virtualConn) warnOfSQLConn(ctx context.Context, scope Scope) {
 	}
 }
 
-// wouldChangeConnection reports whether a statement in scope would leave the session of the earlier statements. LogOnly
-// rejects nothing, so it ignores that.
+// wouldChangeConnection reports whether a statement in scope would leave the session of the earlier statements. With
+// LogOnly, it always returns false, because that mode rejects no call.
 func (c *virtualConn) wouldChangeConnection(scope Scope) bool {
 	return c.hasFirstScope && scope.Session != c.firstScope.Session && !c.connector.router.LogOnly
 }

@@ -79,6 +79,7 @@ func (m *member) commit(ctx context.Context) {
 	m.commitMu.Lock()
 	defer m.commitMu.Unlock()
 
+	// The offsets of a deleted topic must not be committed for a new topic with the same name.
 	if m.topicDeleted.Load() {
 		return
 	}
@@ -108,7 +109,7 @@ func (m *member) commit(ctx context.Context) {
 // offsets. The caller holds m.commitMu.
 //
 // It records the accepted offsets as committed. A position is the offset of a partition's oldest unacked record, or
-// else the offset after its last fetched record.
+// else the offset after its last fetched record. A negative offset is unknown, and is not committed.
 func (m *member) commitPositions(ctx context.Context) error {
 	positions := map[int32]kgo.EpochOffset{}
 
@@ -129,7 +130,7 @@ func (m *member) commitPositions(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.stepTimeout)
 	defer cancel()
 
-	// The offsets of a deleted topic must not be committed for its successor.
+	// An older broker does not report a recreated topic, so check for one before each commit.
 	if err := m.stopIfTopicRecreated(ctx); err != nil {
 		return err
 	}
@@ -178,7 +179,8 @@ func (m *member) stopIfTopicRecreated(ctx context.Context) error {
 	}
 	m.mu.Unlock()
 
-	// Kafka deletes a group's offsets with their topic, which is the only sign before version 2.8.
+	// Before version 2.8, topics have no IDs to compare. Kafka deletes a group's offsets with their topic, so a missing
+	// commit is then the only sign.
 	if !recreated {
 		recreated, err = lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
 		if err != nil {

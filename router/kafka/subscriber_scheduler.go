@@ -26,8 +26,8 @@ import (
 // unacked, and ask for it again later (awaitingSlot). It can also stall the message's partition: the other records of
 // that partition then wait in heldByStall until the delivery ends. See subscriber_scheduler_slot.go.
 
-// A partition is not fetched while its unfinished records reach either limit. Finished records take no
-// memory, so a slow record stops its partition only after the records with its key have filled it.
+// A partition is not fetched while its unfinished records reach either limit. Finished records take no memory, so a
+// slow record stops the fetching only when the records that wait behind its key reach a limit.
 const (
 	maxPartitionRecords = 2048 // plus four times the in-flight limit
 	maxPartitionBytes   = 8 << 20
@@ -111,8 +111,8 @@ func newScheduler(inFlight int) *scheduler {
 	}
 }
 
-// newPartition returns the state of a newly assigned partition. The contexts of its messages derive from ctx. setFetchPaused
-// is called with true to stop fetching the partition, and with false to resume.
+// newPartition returns the state of a newly assigned partition. The contexts of its messages derive from ctx.
+// setFetchPaused is called with true to stop fetching the partition, and with false to resume.
 func newPartition(ctx context.Context, setFetchPaused func(bool)) *partition {
 	p := &partition{
 		stopped:           make(chan struct{}),
@@ -155,7 +155,7 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 		return
 	}
 
-	// Offsets go back if the broker has truncated its log.
+	// Offsets go back if the broker has truncated its log. The next commit must not skip the new records.
 	if len(records) > 0 && records[0].Offset < p.nextFetchPosition.Offset {
 		p.capPositions(records[0].position)
 	}
@@ -302,6 +302,7 @@ func (s *scheduler) stopPartition(p *partition) {
 	s.unfinishedBytes -= p.unfinishedBytes
 	close(p.stopped)
 
+	// Otherwise the channel is closed when the partition's last slot is vacated.
 	if p.usedSlots == 0 {
 		close(p.deliveriesEnded)
 	}
@@ -355,7 +356,7 @@ func (s *scheduler) releaseKey(r *record) {
 	}
 }
 
-// endDelivery frees the record's slot, and withdraws any request to resume, so that the ended delivery is not granted
+// endDelivery frees the record's slot, and removes it from awaitingSlot, so that the ended delivery is not granted
 // a slot later. If the delivery has stalled its partition, the stall ends, and the records that it has held become
 // ready.
 func (s *scheduler) endDelivery(r *record) {

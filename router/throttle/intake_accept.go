@@ -21,9 +21,8 @@ import (
 // received the message from the broker, and describe is the application's function that can change the envelope;
 // see [Intake].
 
-// acceptInIntakeTx stores the message for the target. If possible, it
-// uses the transaction that marks the intake's inbox row as processed, and then sets opts.IntakeRowIsProcessed to tell the store
-// so.
+// acceptInIntakeTx stores the message for the target. If possible, it uses the transaction that marks the intake's
+// inbox row as processed. It then sets t.opts.IntakeRowIsProcessed, which tells the store that both commit together.
 //
 // Separate transactions would allow this race. The message is stored, and becomes dead in the target. Its death should
 // delete the intake's inbox row, but that row has not committed yet. The row then commits, and makes the intake skip
@@ -38,13 +37,14 @@ func (t *transfer) acceptInIntakeTx(ctx context.Context) error {
 		return classifyStoreError(t.accept(ctx))
 	}
 
-	// A leased handler gets that transaction only after it has returned, so the message is stored then.
+	// In leased mode, the row is marked in a transaction that begins after the handler has returned. Defer stores the
+	// message in that transaction.
 	if run.Mode == delivery.InLease && run.Work == work {
 		t.opts.IntakeRowIsProcessed = run.Defer(func(ctx context.Context) error {
-			// This error arises after the handler has returned. Blame makes it count as a failed attempt anyway.
+			// This error arises after the handler has returned. CountAsAttempt makes it a failed attempt anyway.
 			return pipeline.CountAsAttempt(classifyStoreError(t.accept(ctx)))
 		})
-		if t.opts.IntakeRowIsProcessed { // otherwise the run has already ended
+		if t.opts.IntakeRowIsProcessed { // Defer returns false if the run has already ended
 			return nil
 		}
 	}
@@ -196,7 +196,7 @@ func checkDuplicateAndRollBack(ctx context.Context, store inboxstore.Acceptor, k
 		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
 	}
 
-	// TryBegin tells a lease from a processed message, but it also inserts an inbox row for a new key. The function
+	// TryBegin tells a lease from a processed message, but it also inserts an inbox row for a new key. The callback
 	// therefore always returns an error, which rolls that row back.
 	var outcome inbox.Outcome
 	rollBack := errors.New("roll back")

@@ -102,8 +102,8 @@ func (o *ownTx) Commit(ctx context.Context) error {
 // connection's release cuts, so that an idle connection retains no message.
 func (o *ownTx) sendCommit(ctx context.Context) error {
 	// pgx must see the cancellation itself in two cases. If ctx is already canceled, the watch would react too late,
-	// because it is inactive during its first second. If the application has configured another reaction, the watch
-	// cannot replace that.
+	// because it is inactive during its first second. If the application has configured pgx to do something other than
+	// close the connection on a cancellation, the watch cannot do that in pgx's place.
 	if ctx.Err() != nil || !closesOnCancel(o.tx.Conn()) {
 		return o.joinedTx.Commit(o.pooled.lastCallCtx.To(ctx))
 	}
@@ -140,6 +140,7 @@ func (o *ownTx) endAndRelease(ctx context.Context, send func(context.Context) er
 	pgConn := o.tx.Conn().PgConn()
 	endedByHandler := pgConn.TxStatus() == txStatusIdle && !pgConn.IsClosed()
 	if !endedByHandler && !pgConn.IsBusy() {
+		// The kind is set for the same reason as in Exec. It is not restored, because this is the last statement.
 		o.watch.SetKind(halfopen.Listed)
 		return o.watch.Explain(send(ctx))
 	}

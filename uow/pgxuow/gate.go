@@ -34,8 +34,8 @@ func (b beginner) Overflow() (uow.Beginner, func(), error) {
 	cfg := b.pool.Config()
 
 	// A nil DialFunc identifies a pool from pgxpool.New2, which has an empty configuration and does not reveal its
-	// hooks. The hooks may select the schema, so a connection without them could write to other tables. After this
-	// error, renewals wait for b's pool.
+	// connection hooks. The hooks may select the schema, so a connection without them could write to other tables. If
+	// Overflow fails, lease renewals wait for a connection of b's pool.
 	if cfg.ConnConfig.DialFunc == nil {
 		return nil, nil, errors.ErrUnsupported
 	}

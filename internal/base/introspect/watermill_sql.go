@@ -63,8 +63,8 @@ func StandardTx(tx any) *sql.Tx {
 
 // BelongsTo reports whether tx, a *sql.Tx, comes from pool. Either may be nil.
 //
-// The router lets a handler join watermill-sql's transaction automatically only in that case, because only a shared
-// pool proves that the inbox is in the subscriber's database.
+// The router lets a handler join watermill-sql's transaction automatically only if the result is true, because only a
+// shared pool proves that the inbox is in the subscriber's database.
 func BelongsTo(tx any, pool *sql.DB) (bool, error) {
 	r := newFieldReader(tx)
 	db := fieldAs[*sql.DB](r, "db")

@@ -17,9 +17,9 @@ import (
 // Effects is the txmark.Observer of a delivery's context. All methods accept a nil receiver.
 type Effects struct {
 	mu             sync.Mutex
-	handlerRunning bool // uses of the database before and after it are the library's own
+	handlerRunning bool // while it is false, any use of the database is the library's own
 	hadEffect      bool
-	onDatabaseUse  func()                        // see Measure
+	onDatabaseUse  func()                        // see InterceptDatabaseUse
 	retainFuncs    []func(context.Context) error // see OnCommitWithEffects
 }
 
@@ -65,8 +65,8 @@ func (e *Effects) AddedEffect() {
 	})
 }
 
-// UsedDatabase records a use of the database as an effect, because that use may be a write. During [Effects.InterceptDatabaseUse],
-// it calls that method's onUse instead. It implements txmark.Observer.
+// UsedDatabase records a use of the database as an effect, because that use may be a write. During
+// [Effects.InterceptDatabaseUse], it calls that method's onUse instead. It implements txmark.Observer.
 func (e *Effects) UsedDatabase() {
 	var onUse func()
 	e.withLock(func() { onUse = e.onDatabaseUse })
@@ -89,15 +89,15 @@ func (e *Effects) InterceptDatabaseUse(onUse func(), fn func() error) error {
 	return fn()
 }
 
-// OnCommitWithEffects registers retain, which keeps the intake's inbox row from being deleted when the stored message becomes dead.
-// [Effects.BeforeCommit] calls it if the run turns out to have effects. An intake cannot decide that itself, because
-// the handler can still write or return messages after the intake has returned.
+// OnCommitWithEffects registers retain, which keeps the intake's inbox row from being deleted when the stored message
+// becomes dead. [Effects.BeforeCommit] calls it if the run turns out to have effects. An intake cannot decide that
+// itself, because the handler can still write or return messages after the intake has returned.
 func (e *Effects) OnCommitWithEffects(retain func(context.Context) error) {
 	e.withLock(func() { e.retainFuncs = append(e.retainFuncs, retain) })
 }
 
-// BeforeCommit calls the functions from [Effects.OnCommitWithEffects] if the run has had an effect. It is called after End, in the
-// transaction that marks the message as processed.
+// BeforeCommit calls the functions from [Effects.OnCommitWithEffects] if the run has had an effect. It is called after
+// End, in the transaction that marks the message as processed.
 func (e *Effects) BeforeCommit(ctx context.Context) error {
 	var due []func(context.Context) error
 	e.withLock(func() {

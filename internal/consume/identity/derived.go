@@ -104,7 +104,7 @@ func ClassifyUUIDUse(messageID func(*message.Message) string, msg *message.Messa
 
 // idWithUUID sets the UUID of probe, and returns the ID that messageID gives it, or "" after a panic.
 func idWithUUID(messageID func(*message.Message) string, probe *message.Message, uuid string) string {
-	defer func() { _ = recover() }() // the inbox stage reports a panic
+	defer func() { _ = recover() }() // if the real call panics too, the inbox stage reports that
 
 	probe.UUID = uuid
 	return messageID(probe)
@@ -122,9 +122,11 @@ func blankRecord(msg *message.Message) *message.Message {
 	return message.NewMessageWithContext(ctx, "", nil)
 }
 
-// messageID calls MessageID, and prefers its [ClassifyUUIDUse] to an ID from a derived UUID. Package kafka tries to make that
-// choice when it delivers the record. It cannot without package router, or if the fallback needs a value from a
-// decorator, so the choice is repeated here.
+// messageID returns the ID of msg, which is normally the result of f.MessageID. If msg has a derived UUID and the
+// function replaces an empty UUID with another value, messageID returns that fallback instead.
+//
+// Package kafka tries to make the same choice when it delivers the record. It cannot without package router, or if the
+// fallback needs a value from a decorator, so the choice is repeated here.
 func (f KeyFunctions) messageID(msg *message.Message) string {
 	if !HasDerivedUUID(msg) {
 		return f.MessageID(msg)

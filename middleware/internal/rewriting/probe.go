@@ -11,20 +11,22 @@ import (
 )
 
 // A probe runs the application's middlewares with a copy of the message, and ends before the inbox stage. It reveals
-// the ID and the parts that those middlewares give a message, without running the handler.
+// the ID that those middlewares give a message, without running the handler. If they split the message, it also reveals
+// the IDs of the resulting messages, its parts.
 
 // probe runs the application's middlewares without the handler. It returns the delivery that they passed to
 // the inbox stage, or nil if they failed or cannot be run in this way.
 //
-// It also sets s.lastProbe, and lets the watcher record any changed ID or part, which can write to the store. Unless a
-// middleware has filtered the message out, it marks the real delivery as passed on.
+// It also sets s.lastProbe, which tells the other methods that a probe has run, and whether it succeeded. The watcher
+// records any changed ID or part, which can write to the store. Unless a middleware has filtered the message out, probe
+// marks the real delivery as seen by the middlewares (MarkPassedOn).
 func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	if s.next == nil {
 		return nil
 	}
 
 	d := s.newProbe(ctx)
-	_, _ = s.next(d.Message) // the probe has the result
+	_, _ = s.next(d.Message) // d records the result
 	s.lastProbe = d.Probe
 	s.watcher.recordChanges(d)
 
@@ -130,7 +132,7 @@ func (s *Strategy) probeOverdueKey(ctx context.Context, m *identity.Overdue) (ke
 		cancel(m.Cause)
 	}
 
-	_, _ = s.next(d.Message) // the probe has the result
+	_, _ = s.next(d.Message) // d records the result
 	s.watcher.Entered.Delivery.MarkPassedOn()
 	return d.ConfirmedKey()
 }

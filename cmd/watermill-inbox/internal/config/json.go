@@ -37,7 +37,7 @@ func parseJSON(text string) *yaml.Node {
 		var raw json.RawMessage
 		_ = decoder.Decode(&raw)
 
-		// The first byte tells the JSON type. A number or boolean keeps its text, which the flag parses later.
+		// The first byte tells the JSON type. A number or boolean keeps its text, which the setting's flag parses later.
 		value := &yaml.Node{Kind: yaml.ScalarNode, Value: string(raw)}
 		switch raw[0] {
 		case '"':
@@ -59,7 +59,8 @@ func parseJSON(text string) *yaml.Node {
 // escapeSequence matches a surrogate pair or any other escape sequence.
 var escapeSequence = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
 
-// toYAMLEscapes rewrites the JSON escapes in a double-quoted value that the YAML parser does not know.
+// toYAMLEscapes rewrites the two JSON escapes that the YAML parser does not know, the escaped slash and the surrogate
+// pair. value is a double-quoted value of a YAML file. Other escapes stay unchanged.
 func toYAMLEscapes(value string) string {
 	return escapeSequence.ReplaceAllStringFunc(value, func(sequence string) string {
 		isSurrogatePair := strings.Count(sequence, `\u`) == 2
