@@ -45,7 +45,7 @@ type searcher struct {
 // newSearcher returns a searcher for the payload and metadata filters of f, or nil if f has neither. The searcher
 // stops once the duration limit has passed. It sets row.Match, the excerpt that a page shows, only in the first
 // displayed matches.
-func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed int) *searcher {
+func newSearcher(c *console, b *box, f filter, timeLimit time.Duration, maxExcerpts int) *searcher {
 	if !f.Search.Active() {
 		return nil
 	}
@@ -54,8 +54,8 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed in
 		query:        f.Search,
 		matcher:      f.Search.Matcher(),
 		reader:       b.contentReader,
-		deadline:     time.Now().Add(limit),
-		excerptsLeft: displayed,
+		deadline:     time.Now().Add(timeLimit),
+		excerptsLeft: maxExcerpts,
 	}
 	if c.cfg.Payload != nil {
 		s.displayedPayload = c.callPayloadFunc

@@ -23,7 +23,7 @@ import (
 func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
 	// These hold indexes into keys.
 	var claimed, unclaimed []int
-	var secondLeases [][]int
+	var furtherLeases [][]int
 
 	claimedRows := map[int64]bool{}
 	for i, key := range keys {
@@ -35,7 +35,7 @@ func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, beg
 			// A lease has expired and the row was claimed again, so the batch has an old and a new lease on one row. A
 			// fence reports only row numbers, which would not show which lease is current. Each further lease
 			// therefore gets a separate call of fence.
-			secondLeases = append(secondLeases, []int{i})
+			furtherLeases = append(furtherLeases, []int{i})
 		default:
 			claimedRows[claim.lease.Seq] = true
 			claimed = append(claimed, i)
@@ -43,8 +43,8 @@ func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, beg
 	}
 
 	outcomes := make([]inbox.Outcome, len(keys))
-	for _, slots := range append([][]int{claimed}, secondLeases...) {
-		if err := fence.callFor(ctx, keys, slots, outcomes); err != nil {
+	for _, indexes := range append([][]int{claimed}, furtherLeases...) {
+		if err := fence.callFor(ctx, keys, indexes, outcomes); err != nil {
 			return nil, err
 		}
 	}
@@ -57,24 +57,24 @@ func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, beg
 // per key.
 type beginFunc func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
 
-// callFor calls f for the keys at the indexes in slots, and writes the results to the same indexes of
+// callFor calls f for the keys at the indexes in indexes, and writes the results to the same indexes of
 // outcomes.
-func (f beginFunc) callFor(ctx context.Context, keys []inbox.Key, slots []int, outcomes []inbox.Outcome) error {
-	if len(slots) == 0 {
+func (f beginFunc) callFor(ctx context.Context, keys []inbox.Key, indexes []int, outcomes []inbox.Outcome) error {
+	if len(indexes) == 0 {
 		return nil
 	}
 
 	part := keys
-	if len(slots) < len(keys) {
-		part = make([]inbox.Key, len(slots))
-		for n, i := range slots {
+	if len(indexes) < len(keys) {
+		part = make([]inbox.Key, len(indexes))
+		for n, i := range indexes {
 			part[n] = keys[i]
 		}
 	}
 
 	found, err := f(ctx, part)
 	for n, outcome := range found {
-		outcomes[slots[n]] = outcome
+		outcomes[indexes[n]] = outcome
 	}
 
 	return err

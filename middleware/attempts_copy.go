@@ -28,8 +28,8 @@ var errCopyOfFailed = fmt.Errorf("%w: the message has failed under its own ID, s
 // It runs inside the application's middlewares, where the message's final ID is known.
 func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 	d := delivery.FromContext(msg.Context())
-	isDoubtful := d != nil && d.Stored != nil && identity.MayBeRedundantRow(d.Stored)
-	if !isDoubtful || a.readCopy == nil || executorOf(msg) == nil {
+	mayBeCopy := d != nil && d.Stored != nil && identity.MayBeRedundantRow(d.Stored)
+	if !mayBeCopy || a.readCopy == nil || executorOf(msg) == nil {
 		return nil
 	}
 

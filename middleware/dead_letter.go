@@ -29,13 +29,14 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 
 	// On SQS and SNS, CheckAWS fails a dead letter that the service would reject. The function leaves that error
 	// unchanged.
-	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
+	keepError := func(err error) error { return err }
+	publisher = transport.CheckAWS(publisher, cfg.Logger, keepError)
 
 	publisher = printableReasonPublisher{publisher}
 	publisher = recoveringPublisher{publisher}
 	publisher = intakePublisher{publisher}
 
-	publish, err := middleware.PoisonQueueWithFilter(publisher, topic, isDeadLetterFailure)
+	poisonQueue, err := middleware.PoisonQueueWithFilter(publisher, topic, isDeadLetterFailure)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +49,7 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	// The poison queue swallows the error once it has published the message, so the stages that need the error run
 	// inside it.
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return publish(logFailure(reportFailureAndRestore(next)))
+		return poisonQueue(logFailure(reportFailureAndRestore(next)))
 	}, nil
 }
 

@@ -173,7 +173,10 @@ func (buf *sharedTxBuffer) add(ctx context.Context, envelopes []Envelope) error 
 	var reserveErr error
 	hasKey := func(e Envelope) bool { return e.OrderingKey != "" }
 	if buf.reservedSeq == 0 && slices.ContainsFunc(envelopes, hasKey) {
-		reserveErr = buf.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&buf.reservedSeq) })
+		const numbersToDraw = 1
+		reserveErr = buf.dedup.db.Each(ctx, "reserve", []any{numbersToDraw}, func(scan sqlrun.Scan) error {
+			return scan(&buf.reservedSeq)
+		})
 	}
 
 	for _, e := range envelopes {

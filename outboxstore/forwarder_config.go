@@ -225,11 +225,11 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 
 	// high is the longest delay between a row's retries during a partial outage. Most retries wait that long, so the
 	// window divided by high approximates their number.
-	high := c.outageConfig().MaxPartialBackoff()
+	longestDelay := c.outageConfig().MaxPartialBackoff()
 	return retryPolicy{
 		minDelay:      c.MinRetry,
-		maxDelay:      high,
-		maxRejections: max(minLimit, int(unclassifiedWindow/high)),
+		maxDelay:      longestDelay,
+		maxRejections: max(minLimit, int(unclassifiedWindow/longestDelay)),
 		unclassified:  true,
 	}
 }

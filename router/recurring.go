@@ -94,7 +94,7 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 			"%s.Name is empty; give the schedule a name that stays the same across deployments", field)
 
 		if first, taken := indexByName[s.Name]; taken && s.Name != "" {
-			p.AddIf(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name",
+			p.AddIf(taken, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name",
 				field, inbox.Clean(s.Name, maxQuoted), first)
 		} else {
 			indexByName[s.Name] = i

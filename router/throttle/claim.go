@@ -174,15 +174,15 @@ func (c *gatedClaim) countRunningAndTakeOverExpired(ctx context.Context) error {
 	statement, args := c.leasesQuery()
 	err := c.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
-		var name, owner string
+		var tenantName, owner string
 		var expired bool
-		if err := scan(&seq, &name, &owner, &expired); err != nil {
+		if err := scan(&seq, &tenantName, &owner, &expired); err != nil {
 			return err
 		}
 
 		c.runningRows = append(c.runningRows, seq)
 		c.totalUsage.running++
-		c.ensureTenant(name).running++
+		c.ensureTenant(tenantName).running++
 
 		if expired {
 			// The owner has ClaimedSuffix until the start of the delivery is recorded, so true means started.
@@ -212,7 +212,8 @@ func (c *gatedClaim) ensureTenant(name string) *tenant {
 }
 
 func (c *gatedClaim) allowedStarts() int {
-	return min(c.totalUsage.allowedStarts(), min(c.request.FreeWorkers, maxStartsPerClaim)-c.totalUsage.started)
+	roomInClaim := min(c.request.FreeWorkers, maxStartsPerClaim) - c.totalUsage.started
+	return min(c.totalUsage.allowedStarts(), roomInClaim)
 }
 
 // The states in which a claim leases a row, in either queue.

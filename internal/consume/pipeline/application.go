@@ -87,7 +87,7 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		d := delivery.FromContext(ctx)
-		watched := delivery.PauseWatcherIn(ctx)
+		pauseWatcher := delivery.PauseWatcherIn(ctx)
 
 		if d != nil && d.Probe != nil && s.Attempts != nil {
 			d.Probe.Identify(msg)
@@ -104,8 +104,8 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			produced, err = next(msg)
 		}
 
-		if s.Pause != nil && watched != nil {
-			watched.RecordPauseStop(msg, errors.Is(err, delivery.ErrPaused))
+		if s.Pause != nil && pauseWatcher != nil {
+			pauseWatcher.RecordPauseStop(msg, errors.Is(err, delivery.ErrPaused))
 		}
 
 		if err == nil {

@@ -158,15 +158,15 @@ func (h *History) insertAndTrim(ctx context.Context, tx optional.Tx, statement s
 	}
 
 	// The statement returns the messages that may now have more than maxErrorsPerMessage entries.
-	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxErrorsPerMessage), scanMessage)
+	toTrim, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxErrorsPerMessage), scanMessage)
 	if err != nil {
 		return err
 	}
-	if len(full) == 0 {
+	if len(toTrim) == 0 {
 		return nil
 	}
 
-	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxErrorsPerMessage)
+	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(toTrim), maxErrorsPerMessage)
 	return err
 }
 
@@ -238,7 +238,7 @@ func (h *History) purgeTable(
 	c := &purge.Chunk{Retention: age, Limit: limit}
 
 	// chunk leaves its error in err, because the pace passes on only whether another chunk follows.
-	chunk := func() (more bool) {
+	deleteChunk := func() (more bool) {
 		var deleted int64
 		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			if statement != sqlrun.NoStatement {
@@ -256,7 +256,7 @@ func (h *History) purgeTable(
 	}
 
 	// Each chunk starts at the position where the previous one ended, which c.Delete has stored in c.Next.
-	for h.pace.Do(ctx, chunk) {
+	for h.pace.Do(ctx, deleteChunk) {
 		c.From = c.Next
 	}
 

@@ -327,8 +327,8 @@ func unstoredFailures(
 
 		// A finding with a number (Seq) is a stored row. Two kinds of rows are never delivered again, and do not
 		// count: the original version of an edited message, and the copy of a processed one (StateHandled).
-		stored := slices.ContainsFunc(found, func(f inbox.Finding) bool {
-			return f.Seq != 0 && f.State != inbox.StateEdited && f.State != inbox.StateHandled
+		stored := slices.ContainsFunc(found, func(finding inbox.Finding) bool {
+			return finding.Seq != 0 && finding.State != inbox.StateEdited && finding.State != inbox.StateHandled
 		})
 		if !stored {
 			unstored = append(unstored, record)
