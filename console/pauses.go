@@ -36,7 +36,7 @@ func (v pausesView) Of(name string) *inbox.Pause {
 
 // pausesCache holds the last result for each box.
 type pausesCache struct {
-	semaphore chan struct{} // a semaphore that guards views
+	semaphore chan struct{} // guards views; unlike a mutex, it lets a canceled request stop waiting
 	views     map[*box]pausesView
 }
 
@@ -61,8 +61,9 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 		return pausesView{Unread: true}
 	}
 
-	// Each change in this console starts a new generation. A cached view is valid only for the generation
-	// at which it was read, so a user sees a new pause immediately.
+	// Each change that a user makes in this console increments the generation of the sampler, which caches the message
+	// counts. A cached view is valid only for the generation at which it was read, so a user sees a new pause
+	// immediately.
 	_, generation := c.sampler.snapshot()
 	if cached := c.pauses.views[b]; cached.generation == generation && time.Now().Before(cached.expires) {
 		return cached
@@ -100,6 +101,8 @@ func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic s
 		if b == c.inbox {
 			return consumer != "" && consumer != p.Name
 		}
+
+		// An outbox pause can name several topics by a prefix, such as "orders.*".
 		return topic != "" && !storage.OnlyTopics(p.Name).Selects(topic)
 	})
 }

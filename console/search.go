@@ -38,13 +38,13 @@ type searcher struct {
 	rowsScanned, bytesRead int // scanned so far
 	excerptsLeft           int // how many further matches get a row.Match, which only a displayed row needs
 
+	// The page's template shows these counts in a note about the search.
 	Searched   int // messages whose content was read
 	Unreadable int // messages for which Config.Payload panicked
 }
 
-// newSearcher returns a searcher for the payload and metadata filters of f, or nil if f has neither. The searcher
-// stops once the duration limit has passed. It sets row.Match, the excerpt that a page shows, only in the first
-// displayed matches.
+// newSearcher returns a searcher for the payload and metadata filters of f, or nil if f has neither. The searcher stops
+// once timeLimit has passed. It sets row.Match, the excerpt that a page shows, only in the first maxExcerpts matches.
 func newSearcher(c *console, b *box, f filter, timeLimit time.Duration, maxExcerpts int) *searcher {
 	if !f.Search.Active() {
 		return nil

@@ -21,7 +21,7 @@ import (
 //     an inbox row. The fence argument marks them as processed.
 //   - For the others, the begin argument inserts inbox rows.
 func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
-	// These hold indexes into keys.
+	// These hold indexes into keys. A key is claimed if it carries the lease of a subscriber on this store.
 	var claimed, unclaimed []int
 	var furtherLeases [][]int
 
@@ -57,8 +57,7 @@ func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, beg
 // per key.
 type beginFunc func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
 
-// callFor calls f for the keys at the indexes in indexes, and writes the results to the same indexes of
-// outcomes.
+// callFor calls f for the keys at the given ascending indexes, and writes the results to the same indexes of outcomes.
 func (f beginFunc) callFor(ctx context.Context, keys []inbox.Key, indexes []int, outcomes []inbox.Outcome) error {
 	if len(indexes) == 0 {
 		return nil
@@ -80,9 +79,9 @@ func (f beginFunc) callFor(ctx context.Context, keys []inbox.Key, indexes []int,
 	return err
 }
 
-// fence marks accepted messages as processed if their lease tokens are still current, so the lease
-// token acts as a fencing token. It runs as the first statement in the unit of work of ctx. No two
-// keys may refer to the same row. Each outcome is one of:
+// fence marks accepted messages as processed if their lease tokens are still current, so the lease token acts as a
+// fencing token. It runs as the first statement in the unit of work of ctx. No two keys may refer to the same row. Each
+// outcome is one of:
 //   - [inbox.Fresh]: the message is processed if the transaction commits. It cannot be claimed
 //     again while the transaction is open.
 //   - [inbox.Duplicate]: another delivery has processed the message.
@@ -94,16 +93,17 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	claims := make([]*rowClaim, len(keys))
 	leases := make([]outboxstore.Lease, len(keys))
 	for i, key := range keys {
-		c := acceptedClaim(s.db.Work(), key)
+		c := acceptedClaim(s.db.Work(), key) // not nil, because fence receives only the keys of accepted messages
 		claims[i] = c
 		leases[i] = c.lease
 		outcomes[i] = inbox.InFlight
 		c.beginFence()
 	}
 
-	// beginFence has suspended the renewal of each lease, and needs a matching endFence. For a fenced
-	// message, AfterEnd below makes that call when the transaction ends. For the others, this function makes it. The
-	// argument is true for a duplicate, whose result another delivery has already stored.
+	// beginFence has suspended the renewal of each lease, and needs a matching endFence. For a fenced message, AfterEnd
+	// below makes that call when the transaction ends. For the others, this function makes it. The argument of endFence
+	// says whether the outcome is stored, which leaves the subscriber nothing to write. That is so after a commit, and
+	// for a duplicate.
 	defer func() {
 		for i, c := range claims {
 			if !fenced[i] {

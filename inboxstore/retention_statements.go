@@ -11,8 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// purgeStatements holds the statements of a purge. Those of purge.sql continue at a cursor. A custom
-// dialect can lack or override each of them, and then uses an older statement; see dialect/replacements.go.
+// purgeStatements holds the statements of a purge. A purge deletes rows in chunks, and the statements of purge.sql
+// start each chunk at a cursor, where the previous one ended. A custom dialect can lack or override each of them, and
+// then uses an older statement; see dialect/replacements.go.
 type purgeStatements struct {
 	db *sqlrun.Runner // purge.sql
 
@@ -42,7 +43,7 @@ type purgeStatements struct {
 	listCopiesIndexed, listCopies string
 }
 
-// listStatement is a statement whose first argument is a [messageList].
+// listStatement is a statement whose first argument is a [messageList]. args are its further arguments.
 type listStatement struct {
 	db   *sqlrun.Runner
 	name string
@@ -54,6 +55,8 @@ type listStatement struct {
 // inbox_cancel.sql, which strip the rows of canceled and erased messages.
 func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements {
 	db := sqlrun.New(older.Work(), purge.File)
+
+	// A statement that the dialect lacks gets the name sqlrun.NoStatement, and running it does nothing.
 	either := func(name, olderName string, olderArgs ...any) listStatement {
 		if db.Has(name) {
 			return listStatement{db: db, name: name}
@@ -78,6 +81,9 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 			// Failure counts, in a dialect such as SQLite that needs a separate statement for them.
 			{db: older, name: older.FirstAvailable("purge_rest_failures")},
 		},
+
+		// Chunk.Delete passes the cutoff, the limit and the cursor's time. delete_stored also takes the cursor's row
+		// number, which orders rows with the same time.
 		deleteStored: func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
 			return c.Delete(ctx, db, "delete_stored", c.From.Seq, state)
 		},
@@ -110,6 +116,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	switch {
 	case db.Has("lock_stored"):
 		p.lockStored = func(ctx context.Context, _ optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
+			// DeleteAndScan only runs the statement and advances the cursor. lock_stored deletes nothing.
 			_, err := c.DeleteAndScan(ctx, db, "lock_stored", []any{c.From.Seq}, []any{marked}, add)
 			return err
 		}
@@ -120,8 +127,8 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	return p
 }
 
-// lockExpired is lockStored for a dialect without the statement lock_stored. Its statement takes no cursor, so each
-// chunk searches from the start.
+// lockExpired is lockStored for a dialect without the statement lock_stored. The statement "expired" locks up to
+// c.Limit rows that have outlived c.Retention. It takes no cursor, so each chunk searches from the start.
 func lockExpired(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
 	return tx.Each(ctx, "expired", []any{c.Retention.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 		var row purge.Cursor

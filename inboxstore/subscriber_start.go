@@ -34,7 +34,8 @@ const maxInitialStarts = 4
 var errLostBeforeStart = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
 
 // recordStart records the start of a delivery in its row, unless the handler's middlewares do that. It returns
-// errLostBeforeStart if the lease has ended, and errSubscriptionClosing if ctx is canceled or the subscription ends.
+// errLostBeforeStart if the lease has ended, and errSubscriptionClosing if ctx is canceled or the subscription ends. It
+// marks any other error as a rejection, so that the forwarder retries the row after a delay.
 func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) error {
 	if d.middlewaresRecordStart(claim) {
 		return nil
@@ -75,9 +76,10 @@ func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) error {
 	return nil
 }
 
-// middlewaresRecordStart reports whether the subscriber can leave the start of claim to the handler's middlewares. A
-// crash rolls back their record, so the subscriber itself records the start of a message that may have caused a crash.
-// The next expired lease then shows whether that message was running.
+// middlewaresRecordStart reports whether the subscriber can leave the start of claim to the handler's middlewares. They
+// record it in the handler's transaction, which a crash rolls back. The subscriber therefore records the start itself
+// if the message may have caused a crash. If the lease expires again, the row then shows whether that message was
+// running.
 func (d *deliverer) middlewaresRecordStart(claim *rowClaim) bool {
 	return d.handlerFences.Load() && !claim.mayHaveCrashed
 }
@@ -91,7 +93,7 @@ func (d *deliverer) middlewaresRecordStart(claim *rowClaim) bool {
 // no statement.
 func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Delivery) {
 	_, inDatabase := claim.store.queue.(*sqlQueue)
-	fences, _ := claim.renewalState()
+	fences, _ := claim.renewalState() // the number of transactions that have fenced the row
 
 	settledByFence := inDatabase && fences > 0 && claim.hasNothingToWrite()
 	if settledByFence && !claim.inRetryQueue && state.HasInbox {
@@ -117,7 +119,8 @@ func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 	}
 
 	// A middleware can ack the message before the handler runs. The subscriber then deletes a retry's row, or marks an
-	// accepted message as processed, which ends the lease. No handler has seen the message, so this one must still run.
+	// accepted message as processed, which ends the lease. No handler has seen the message, so this delivery's handler
+	// must still run.
 	if (c.inRetryQueue || hasState(inbox.StateHandled)) && c.isAcked() {
 		return inbox.Fresh, nil
 	}

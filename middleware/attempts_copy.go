@@ -11,24 +11,26 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A stored message is doubtful if it arrived with the ID of another stored message, and got a separate row because
-// the application's middlewares might tell the two apart; see [identity.Plain]. This file deletes such a row once
-// those middlewares have shown that it is only a copy.
+// A message that arrives with the ID of a stored message can get a separate row, because the application's middlewares
+// might tell the two apart; see [identity.Plain]. This file deletes such a row once those middlewares have shown that
+// it is only a copy.
 
 // errCopyOfFailed ends the run of a copy whose original is retrying or dead. The copy's delivery is acked, but the
 // application's middlewares must not see a success. They could then delete data that the original's retry or replay
 // still needs.
 var errCopyOfFailed = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)
 
-// dropIfCopyOfFailed stops the run of a doubtful row that has turned out to be a copy of another row, the original,
-// which has failed in its handler. The copy would give that message further attempts, which could succeed after its
-// dead hook. dropIfCopyOfFailed flags the row for deletion, and returns [errCopyOfFailed]. It returns nil if the run
-// may continue.
+// dropIfCopyOfFailed stops the run of a stored message that has turned out to be a copy of another row, the original,
+// whose handler has failed. The copy would give that message further attempts, which could succeed after its dead hook.
+// dropIfCopyOfFailed flags the row for deletion, and returns [errCopyOfFailed]. It returns nil if the run may continue.
 //
 // It runs inside the application's middlewares, where the message's final ID is known.
 func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 	d := delivery.FromContext(msg.Context())
 	mayBeCopy := d != nil && d.Stored != nil && identity.MayBeRedundantRow(d.Stored)
+
+	// A custom store has no readCopy, so the original cannot be read. Without an executor, nothing would act on the
+	// flag that is set below.
 	if !mayBeCopy || a.readCopy == nil || executorOf(msg) == nil {
 		return nil
 	}
@@ -49,7 +51,7 @@ func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 	}
 
 	// The copy is dropped if it has failed before, or if it was stored only to wait for its first run. A copy to which
-	// neither applies has been replayed by an operator, which resets Failed, so it must run.
+	// neither applies has been replayed by an operator, which resets HasFailed, so it must run.
 	if !d.Stored.HasFailed {
 		onlyWaited, err := d.Stored.OnlyWaited()
 		if err != nil {
@@ -61,6 +63,7 @@ func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 	}
 
 	// [executor.afterAttempt] reads this flag, and acks the delivery as a duplicate whatever the middlewares return.
+	// The inbox subscriber then deletes the row.
 	d.Stored.MustDelete.Store(true)
 	return errCopyOfFailed
 }

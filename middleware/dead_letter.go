@@ -27,8 +27,7 @@ import (
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 
-	// On SQS and SNS, CheckAWS fails a dead letter that the service would reject. The function leaves that error
-	// unchanged.
+	// On SQS and SNS, CheckAWS fails a dead letter that the service would reject.
 	keepError := func(err error) error { return err }
 	publisher = transport.CheckAWS(publisher, cfg.Logger, keepError)
 
@@ -119,7 +118,8 @@ func (p intakePublisher) Publish(topic string, messages ...*message.Message) err
 	return publish()
 }
 
-// printableReasonPublisher replaces control characters and an empty text in a dead letter's error, because SQS rejects both.
+// printableReasonPublisher replaces control characters and an empty text in a dead letter's error, because SQS rejects
+// both.
 type printableReasonPublisher struct{ message.Publisher }
 
 func (p printableReasonPublisher) Publish(topic string, messages ...*message.Message) error {

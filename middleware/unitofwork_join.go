@@ -48,9 +48,9 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// handleJoined runs the handler in the transport's transaction. It never retries, because a lost
-// connection or a serialization failure needs a new transaction, and only the transport can begin
-// that.
+// handleJoined runs the handler in the transport's transaction. It never retries, because a lost connection or a
+// serialization failure needs a new transaction, and only the transport can begin that. After a failure, it restores
+// msg to the state in which it was delivered.
 func (u *unitOfWork) handleJoined(
 	msg *message.Message,
 	joined uow.Joined,
@@ -60,7 +60,9 @@ func (u *unitOfWork) handleJoined(
 	asDelivered := delivery.Capture(msg)
 	succeeded := false
 
-	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
+	// delivered is the context with the subscriber's deadline. A middleware can shorten or hide that deadline in ctx, so
+	// the Delivery, which is a context too, takes its place if there is one.
+	delivered := ctx
 
 	// afterJoin collects the functions that the inner stages want to run after a success, such as counting the message
 	// as handled.
@@ -104,7 +106,8 @@ func (u *unitOfWork) handleJoined(
 			return err
 		}
 
-		// txLookupContext records it if the handler gets the transaction from the subscriber's package.
+		// If the handler gets the transaction from the subscriber's package, txLookupContext records that it has used
+		// the database.
 		msg.SetContext(txLookupContext{ctx})
 		var err error
 		produced, err = next(msg)
@@ -226,7 +229,7 @@ func withProvidedTx(provide func(context.Context) context.Context, next message.
 //
 // With package router, a handler that ran out of time gets [delivery.ErrAckDeadline], which counts as an attempt. The
 // other cases get [inbox.ErrInterrupted], which does not count. Examples are a timeout while waiting for the inbox, and
-// a deadline of which a pause or an earlier nack had already used a part (Shortened).
+// a deadline of which a pause or an earlier nack had already used a part (DeadlineShortened).
 func deadlineError(ctx context.Context, ran bool, err error) error {
 	d := delivery.FromContext(ctx)
 	handlerRanOut := ran && !inbox.Transient(err)
@@ -267,13 +270,16 @@ func (u *unitOfWork) leavesTxUnusable(err error) bool {
 	if !errors.As(err, &op) || op.Work != u.work || op.Op != "join" {
 		return false
 	}
-	return !pipeline.IsApplicationError(err) || pipeline.IsApplicationError(op.Err) // otherwise the handler's own call of Join has failed
+
+	// The handler can call Join too. If that call has failed, the mark of an application error is outside op. If the
+	// library's call has failed, there is no mark, or it is on the handler's error inside op.
+	return !pipeline.IsApplicationError(err) || pipeline.IsApplicationError(op.Err)
 }
 
-// rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If
-// the subscriber fetched more messages in that transaction, each of them then fails before its
-// handler runs (ran is false). Those failures are logged at debug level, so that one rollback
-// produces one warning.
+// rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If the subscriber
+// fetched more messages in that transaction, each of them then fails before its handler runs (ran is false). Those
+// failures are logged at debug level, so that one rollback produces one warning. The returned error wraps
+// errRolledBack, unless the subscriber offers no rollback.
 func (u *unitOfWork) rollBack(msg *message.Message, joined uow.Joined, ran bool, cause error) error {
 	if joined.Abandon == nil {
 		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)

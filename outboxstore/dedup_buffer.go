@@ -12,12 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file saves insert statements in a shared transaction, in which one transaction handles several messages. The
-// messages that the handlers return are buffered, and the middleware flushes the buffer between handlers or before the
-// commit.
+// This file reduces the number of insert statements in a shared transaction, in which one transaction handles several
+// messages. The messages that the handlers return are buffered, and the middleware flushes the buffer between handlers
+// or before the commit.
 //
-// Buffering must not change the result. Whenever it might have, Flush fails. The middleware then rolls back and runs
-// the handlers again without a buffer, so the errors below do not fail a message.
+// Buffering must not change the result. If the result might differ, Flush fails. The middleware then rolls back and
+// runs the handlers again without a buffer, so the errors below do not fail a message.
 
 // sharedTxBuffer buffers the messages that the handlers of a shared transaction return, so that they are
 // inserted together. It implements [output.Buffer].
@@ -96,8 +96,8 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedTxBuffer {
 	// values.
 	buf := &sharedTxBuffer{dedup: d, txCtx: uow.Attach(valuelessContext{Context: tx}, tx), flushErr: checkErr}
 
-	// Without this hook, the buffer would stay in openSharedTxBuffers indefinitely. If it cannot be registered, do not
-	// buffer.
+	// Without this hook, the buffer would stay in openSharedTxBuffers indefinitely. If the hook cannot be registered,
+	// do not buffer.
 	if err := d.db.Work().AfterEnd(tx, func(bool) { openSharedTxBuffers.Delete(buf) }); err != nil {
 		return nil
 	}

@@ -83,7 +83,7 @@ type ForwarderConfig struct {
 // treat the default limit differently from an explicit limit of the same value.
 func (c *ForwarderConfig) setDefaults() {
 	if c.Owner == "" {
-		host, _ := os.Hostname()
+		host, _ := os.Hostname() // the owner is only informational, so the host may be empty
 		c.Owner = fmt.Sprintf("%s-%d-%s", inbox.Clean(host, 100), os.Getpid(), strings.ToLower(rand.Text()[:8]))
 	}
 
@@ -96,6 +96,8 @@ func (c *ForwarderConfig) setDefaults() {
 	if c.PerKey == 0 {
 		c.PerKey = min(50, max(c.Batch, 1))
 	}
+
+	// This is the upper end of the range in which the default limit adapts.
 	if c.Workers == 0 {
 		c.Workers = maxDefaultWorkers
 	}
@@ -157,7 +159,9 @@ func (c ForwarderConfig) validate() error {
 	checkCount("Batch", c.Batch, 10_000)
 	checkCount("Workers", c.Workers, 10_000)
 	checkCount("PerKey", c.PerKey, max(c.Batch, 1))
-	checkCount("MaxRejections", c.rejectedPolicy(0).maxRejections, 1_000_000) // the policy applies the default
+
+	// setDefaults leaves MaxRejections unset. The policy for a row without unclassified errors has the effective limit.
+	checkCount("MaxRejections", c.rejectedPolicy(0).maxRejections, 1_000_000)
 
 	checkDuration := func(field string, value, minimum time.Duration) {
 		if value < minimum {
@@ -213,7 +217,7 @@ func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 // The table stores a count but not the time of the first failure, so the default limit is the
 // number of retries that fit into [unclassifiedWindow]. That is about 360 with the default backoff.
 func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
-	// An explicit limit applies to all errors alike.
+	// An explicit limit applies to all errors alike. rejectedPolicy then ignores its argument.
 	if c.MaxRejections != 0 {
 		return c.rejectedPolicy(0)
 	}
@@ -223,8 +227,8 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	// gets by default.
 	const minLimit = 16
 
-	// high is the longest delay between a row's retries during a partial outage. Most retries wait that long, so the
-	// window divided by high approximates their number.
+	// During a partial outage, most retries of a row wait for the longest delay, so the window divided by that delay
+	// approximates their number.
 	longestDelay := c.outageConfig().MaxPartialBackoff()
 	return retryPolicy{
 		minDelay:      c.MinRetry,

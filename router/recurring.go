@@ -66,14 +66,14 @@ func (r Recurring) newSchedule() (*recurring.Schedule, error) {
 	return &recurring.Schedule{
 		Name:     strings.TrimSpace(r.Name),
 		Cron:     cron,
-		CatchUp:  max(1, r.CatchUp),
+		CatchUp:  max(1, r.CatchUp), // 0 selects the default
 		Topic:    r.Topic,
 		Payload:  slices.Clone(r.Payload),
 		Metadata: maps.Clone(r.Metadata),
 	}, err
 }
 
-// validateRecurring adds each problem of Config.Recurring to p. p.Check records an error if its first argument is true.
+// validateRecurring adds each problem of Config.Recurring to p.
 func (c Config) validateRecurring(p *pipeline.Problems) {
 	const maxQuoted = 100 // limits the length of a setting in an error text
 

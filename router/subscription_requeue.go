@@ -40,8 +40,8 @@ func (h *handler) localRedelivery() pipeline.RerunPolicy {
 	return r
 }
 
-// cannotRequeue reports whether every nack can remove a message from its queue. Code inside the subscriber's
-// wrappers asks the router, because only the router knows what the outer wrappers and Configure state. It returns
+// cannotRequeue reports whether every nack can remove a message from its queue. Code inside the subscriber's wrappers
+// asks the router, because only the router knows which properties the outer wrappers and Configure declare. It returns
 // false once the router's Subscribe call has returned. It implements [transport.Handshake.CannotRequeue].
 func (s *subscription) cannotRequeue() bool {
 	if s.request.returned.Load() {
@@ -69,7 +69,8 @@ func (p *plan) requeuesByDisconnect() bool {
 }
 
 // cancelUnstarted cancels a subscription whose handler will not start. If closing the subscriber would discard a
-// prefetched message, it also delays that Close, and during startup or shutdown it closes the connection.
+// prefetched message, it also makes the shutdown wait for the subscription before it closes the subscriber. During
+// startup or shutdown, it then closes the subscriber's connection too.
 func (s *subscription) cancelUnstarted() {
 	s.cancel()
 	s.registerAsDiscarding()
@@ -188,9 +189,10 @@ func (s *subscription) storeRemaining() {
 	}
 }
 
-// sendForStorage sends msg to the pipeline with the Rescue flag, which makes the stages store it in the retry queue
-// instead of running the handler. If the inbox cannot store it, the flag stays unset, and the handler runs.
-// sendForStorage requeues the message if ctx is canceled first.
+// sendForStorage sends msg to the pipeline so that the stages store it in the retry queue instead of running the
+// handler. It requests that with the flag NearDeliveryLimit, which has this effect whatever the broker's limit is. If
+// the inbox cannot store messages, the flag stays unset, and the handler runs. sendForStorage requeues the message if
+// ctx is canceled first.
 func (s *subscription) sendForStorage(ctx context.Context, msg *message.Message) {
 	// watermill-amqp emits spurious empty messages while its channel closes. They must not be stored.
 	if middleware.IsPhantom(msg) {

@@ -14,9 +14,10 @@ import (
 
 // This file stores transactions in a context, and finds them there.
 //
-// A transaction has a session if its pool has an ambient database; see [Ambient]. Several goroutines can then use the
-// transaction, and serialize makes their statements run one at a time. The calls of txmark.NoteUse tell the context's
-// observer, if it has one, that the handler has used the database.
+// If a pool has an ambient database, several goroutines can use one of its transactions; see [Ambient]. The transaction
+// then has a session, with which serialize makes their statements run one at a time. The calls of txmark.NoteUse record
+// that the handler has used the database. A handler that has only called throttle.Intake can be run again, but one that
+// may have written cannot.
 
 // contextKey is the key of a context's *carriedTx. After [Detach], the value is a mark of another type.
 type contextKey = txmark.TransactionsKey
@@ -41,8 +42,8 @@ func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 	return nil
 }
 
-// Fail records that an ambient database has rejected a call with this context. The innermost transaction then fails
-// when its callback returns, so it cannot commit without that call's write.
+// Fail records that an ambient database has rejected a call whose context carries c. The innermost transaction then
+// fails when its callback returns, so it cannot commit without that call's write.
 func (c *carriedTx) Fail(rejection *ambient.Rejection) { c.tx.rejectedCall.Store(rejection) }
 
 // HasOpen reports whether the innermost transaction has not ended. c is nil in a context from [Attach] without one.
@@ -161,9 +162,10 @@ func (w *UnitOfWork) findOpenTx(ctx context.Context) (*tx, error) {
 // message's context after the ack. Before starting such a goroutine, create its context with
 // context.WithoutCancel(uow.Detach(msg.Context())).
 func Detach(ctx context.Context) context.Context {
-	// The mark tells a deliberate call outside the transaction from a lost context. It has no use if ctx carries
-	// nothing, the process has no ambient database or guard (txmark.DetachAlwaysMarks), and the call stack shows no unit of
-	// work. ctx is then returned unchanged, which earlier versions of package entuow rely on.
+	// The mark tells a deliberate call outside the transaction from a lost context. The mark is needless if three
+	// things hold: ctx carries no transaction or mark, the process has no ambient database or guard
+	// (txmark.DetachAlwaysMarks), and the call stack shows no unit of work. ctx is then returned unchanged, which
+	// earlier versions of package entuow rely on.
 	if ctx.Value(contextKey{}) == nil && !txmark.DetachAlwaysMarks.Load() {
 		if inUnit, _ := introspect.EnclosingUnitOfWork(); !inUnit {
 			return ctx

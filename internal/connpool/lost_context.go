@@ -19,8 +19,8 @@ func (g *Gate) Reporter() Reporter {
 	return nil
 }
 
-// MarkFirstAt records site, the place in the application's code that causes a warning, and reports whether it is new. The
-// caller logs only then, so each warning appears once per pool and call site.
+// MarkFirstAt records site, the place in the application's code that causes a warning, and reports whether it is new.
+// The caller logs only then, so each warning appears once per pool and call site.
 func (g *Gate) MarkFirstAt(site string) bool {
 	_, seen := g.loggedCallSites.LoadOrStore(site, nil)
 	return !seen

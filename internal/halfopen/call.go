@@ -35,7 +35,7 @@ type overdueCall struct {
 	// call's own session cannot be identified, because poolers hide it.
 	candidates              Sessions
 	checksWithoutCall       int // consecutive lists in which no session could be running the call
-	checksWithoutCandidates int
+	checksWithoutCandidates int // lists after which no candidate was left
 }
 
 // addCheck adds the result of a check. It narrows down the sessions that could be running the call.
@@ -67,8 +67,8 @@ func (c *overdueCall) addCheck(s serverCheck, sinceCheckout time.Duration) {
 		c.checksWithoutCandidates++
 	}
 
-	// An Opaque call can be running although no session shows it as running. Any remaining candidate therefore gets
-	// the benefit of the doubt, unless another connection of the pool has been found half open.
+	// An Opaque call can be running although no session shows it as running. Any remaining candidate therefore counts
+	// as running it, unless another connection of the pool has been found half open.
 	anyCandidateCounts := c.kind == Opaque && !c.poolHadFault
 	for _, s := range c.candidates {
 		if s.Running || anyCandidateCounts {
@@ -77,8 +77,8 @@ func (c *overdueCall) addCheck(s serverCheck, sinceCheckout time.Duration) {
 	}
 }
 
-// isHalfOpen reports whether the server works, but not on this call. That takes two checks, because the
-// response may have been on its way during the first.
+// isHalfOpen reports whether the server works, but not on this call. That takes two checks, because the response may
+// have been on its way during the first.
 func (c *overdueCall) isHalfOpen() bool {
 	const requiredChecks = 2
 
@@ -101,8 +101,8 @@ func (c *overdueCall) isHalfOpenOnOwnEvidence() bool {
 	alone := *c
 	alone.poolHadFault = false
 
-	// addCheck may have counted checksWithoutCall under poolHadFault. Without it, only checks that left no candidate
-	// count.
+	// addCheck may have counted checksWithoutCall under poolHadFault. Without that fault, only checks that left no
+	// candidate count.
 	if c.kind == Opaque {
 		alone.checksWithoutCall = c.checksWithoutCandidates
 	}

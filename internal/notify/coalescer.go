@@ -39,7 +39,7 @@ type coalescer struct {
 	flushed     chan struct{}   // closed after the next flush; nil while no goroutine runs
 }
 
-// add includes each token in the next flushes, as many as times, and starts the goroutine if none runs. The returned
+// add includes each token in the given number of coming flushes, and starts the goroutine if none runs. The returned
 // channel is closed after the first of those flushes. Canceling ctx ends the delays between flushes, but drops no
 // token. tokens must not be empty, or the channel may never be closed.
 func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan struct{} {

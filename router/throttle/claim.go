@@ -81,7 +81,7 @@ func (c *gatedClaim) run(ctx context.Context) error {
 
 	c.outcome = outcomeOf(s)
 
-	// Record for later claims whether searching pays off. A cycle through all tenants can take many claims. If one
+	// Record for later claims whether searching pays off. A cycle through all tenants can take many claims. If a cycle
 	// ends without a start, and startedThisCycle is already false, outcomeOf delays the next search.
 	if c.totalUsage.started > 0 {
 		c.startedThisCycle = true
@@ -120,8 +120,7 @@ func (c *gatedClaim) lockConsumerRow(ctx context.Context) error {
 // rewindMarks moves the tenants' marks back, so that the search includes the rows that were added since the previous
 // claim. It also advances the queue's own mark, and sets c.hasNoBacklog.
 func (c *gatedClaim) rewindMarks(ctx context.Context) {
-	// Mark advances the queue's mark to now. from is the earliest due time of the rows that were added since the last
-	// call.
+	// from is the earliest due time of the rows that were added since the last call.
 	from, full := c.request.AdvanceMark(c.now)
 
 	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows. Under package
@@ -136,15 +135,18 @@ func (c *gatedClaim) rewindMarks(ctx context.Context) {
 	}
 
 	c.marks.rewind(from)
+
+	// A mark of 0 skips nothing, so it says nothing about older rows. Otherwise, if no tenant's mark is before from,
+	// only the new rows can be due.
 	c.hasNoBacklog = from > 0 && c.marks.earliest() == from
 }
 
 // leasesQuery returns a statement that finds the leased rows of both queues. Rule.Running depends on the result, so it
 // must be exact.
 //
-// A full claim reads all leases. Any other claim avoids old index entries by reading only two kinds. The first kind
-// are the leases that the previous claim knew. The second are those that another gate has taken since. They were taken
-// after the previous claim, so they also end after it, which is how the statement finds them.
+// A full claim reads all leases. Any other claim avoids old index entries by reading only two kinds. The first kind are
+// the leases that the previous claim knew. The second are those that another gate has taken since. The statement finds
+// those by their end, which must be later than the previous claim.
 //
 // A replica without a throttle does not change the consumer's row, so its leases may count only from the next full
 // claim.
@@ -211,6 +213,8 @@ func (c *gatedClaim) ensureTenant(name string) *tenant {
 	return c.tenants[name]
 }
 
+// allowedStarts returns how many more messages this claim may start, given the total rule, the free workers and
+// maxStartsPerClaim.
 func (c *gatedClaim) allowedStarts() int {
 	roomInClaim := min(c.request.FreeWorkers, maxStartsPerClaim) - c.totalUsage.started
 	return min(c.totalUsage.allowedStarts(), roomInClaim)
@@ -224,7 +228,8 @@ const (
 
 // lease leases those of the rows in seqs that still have the given state, and that no other transaction has locked.
 //
-// It returns the rows that it got, and passes the content of each to request.Read.
+// It sets their owner, lease token and lease end, and increments their attempt column. It returns the rows that it got,
+// and passes the content of each to request.ScanRow, which decodes it for the queue.
 func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {
 	if len(seqs) == 0 {
 		return nil, nil
@@ -299,6 +304,8 @@ func (c *gatedClaim) saveUsage(ctx context.Context, stored consumerRow) error {
 	return c.saveRates(ctx)
 }
 
+// saveRates inserts or updates a row of inbox_stored_rates for each tenant that has a rate and whose usage has changed.
+// Later claims, also those of other replicas, read those rows with restoreTenantRates.
 func (c *gatedClaim) saveRates(ctx context.Context) error {
 	type rate struct {
 		Tenant  string  `json:"tenant"`

@@ -35,7 +35,7 @@ func boolParameter(dsn, name string) (value, found bool) {
 
 	for parameter := range strings.SplitSeq(parameters, "&") {
 		if text, ok := strings.CutPrefix(parameter, name+"="); ok {
-			value, _ = strconv.ParseBool(text)
+			value, _ = strconv.ParseBool(text) // the connection string is valid, so the value is a boolean
 			found = true
 		}
 	}
@@ -56,7 +56,8 @@ func afterAddress(dsn string) string {
 // default, a []byte that is valid JSON is therefore passed as text. Other bytes stay binary.
 func (i interpolation) arguments(ctx context.Context, args []driver.NamedValue) ([]driver.NamedValue, error) {
 	switch {
-	// IsLibraryStatement recognizes the library's own statements, whose arguments are always interpolated unchanged.
+	// The library's own statements are always interpolated with unchanged arguments, and so are all statements under
+	// interpolateParams=true.
 	case len(args) == 0 || txmark.IsLibraryStatement(ctx) || i.enabled:
 		return args, nil
 	case i.explicit: // interpolateParams=false

@@ -36,8 +36,7 @@ func (b beginner) Ping(ctx context.Context) error {
 // pingThroughPool pings over a pooled connection. A watch closes that connection if it is half open, which means that
 // it accepts statements but never responds.
 func (b beginner) pingThroughPool(ctx context.Context) error {
-	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
-	// it.
+	// Without the mark of OutsideTransaction, a [Guard] on the pool could reject the call.
 	conn, err := b.acquire(txmark.OutsideTransaction(ctx))
 	if err != nil {
 		return err

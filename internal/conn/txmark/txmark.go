@@ -8,8 +8,8 @@ import "context"
 // unitOfWorkKey is the context key for the mark that [WithUnitOfWork] sets.
 type unitOfWorkKey struct{}
 
-// WithUnitOfWork returns a context for beginning the transaction of a unit of work. In a transaction with this mark, package
-// mysqluow rejects the statements that would commit implicitly.
+// WithUnitOfWork returns a context for beginning the transaction of a unit of work. In a transaction with this mark,
+// package mysqluow rejects the statements that would commit implicitly.
 func WithUnitOfWork(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unitOfWorkKey{}, true)
 }
@@ -20,7 +20,8 @@ func IsUnitOfWork(ctx context.Context) bool { return ctx.Value(unitOfWorkKey{}) 
 // statementKey is the context key for the mark that [WithLibraryStatement] sets.
 type statementKey struct{}
 
-// WithLibraryStatement returns a context for running one of the library's own statements. The mark has two effects on MySQL.
+// WithLibraryStatement returns a context for running one of the library's own statements. The mark has two effects on
+// MySQL.
 //
 // Package mysqluow always lets the driver interpolate the statement's arguments, whatever the application has chosen
 // for its own statements.

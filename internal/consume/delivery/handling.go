@@ -60,12 +60,12 @@ func HandlingIn(ctx context.Context) *Handling {
 		return h
 	}
 
-	// This stand-in has the zero Mode, InTransaction. No stage calls its Finish, so it only describes the run.
+	// This stand-in has the zero Mode, InTransaction. No stage calls its RunDeferred, so it only describes the run.
 	return &Handling{Context: ctx, Keys: d.heldKeys}
 }
 
-// heldKeys returns the key of the delivery's stored row and the key that the inbox stage has used, as far as they
-// exist. d may be nil.
+// heldKeys returns the messages that the delivery's transaction or lease holds. Those are the key of the delivery's
+// stored row and the key that the inbox stage has used, as far as they exist. d may be nil.
 func (d *Delivery) heldKeys() (keys []inbox.Key) {
 	if d == nil {
 		return nil

@@ -47,7 +47,7 @@ const (
 	maxSummaryAge = 100 * time.Millisecond
 )
 
-// Summaries saves the ordering lookups of one handler while its subscriber has a backlog in memory.
+// Summaries answers the ordering lookups of one handler without a query, while its subscriber has a backlog in memory.
 //
 // A message must wait for the messages that were stored before it arrived, and for those that the handler
 // has stored since. A Summary that was read after both events therefore answers the message's lookup.
@@ -69,9 +69,9 @@ type summaryRead struct {
 // ack or nack of a delivery that may have stored a message. Otherwise the next message could overtake the stored one.
 func (s *Summaries) Invalidate() { s.invalidations.Add(1) }
 
-// BeginReadIfDue decides whether the caller, whose message reached the subscriber at the time arrived, must read a new Summary.
-// If so, it postpones the next read, and returns a function that the caller must call with the Summary. Otherwise it
-// returns nil.
+// BeginReadIfDue decides whether the caller, whose message reached the subscriber at the time arrived, must read a new
+// Summary. If so, it postpones the next read, and returns a function that the caller must call with the Summary.
+// Otherwise it returns nil.
 func (s *Summaries) BeginReadIfDue(arrived, now time.Time) (finish func(Summary)) {
 	due := s.nextReadAt.Load()
 	tooSoon := due != nil && now.Before(*due)

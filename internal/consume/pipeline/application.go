@@ -37,7 +37,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			d.Pause.HasWatcher.Store(true)
 		}
 
-		d.ForgetRuns()
+		d.ForgetRuns() // reconcileError must see only the runs of this call
 		produced, err := next(msg)
 
 		// A pause has stopped a run, and the middlewares may have replaced or dropped that error. Restore ErrPaused, so
@@ -53,7 +53,8 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 // runProbe passes msg through the application's middlewares, and records whether they have let it succeed.
 // [Stages.insideMiddlewares] keeps it from the handler.
 func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerFunc) {
-	// A panic only leaves probe.Passed false. The panic is reported when the inbox delivers the stored message.
+	// A panic only leaves probe.MiddlewaresSucceeded false. The panic is reported when the inbox delivers the stored
+	// message.
 	defer func() { _ = recover() }()
 
 	_, err := next(msg)
@@ -73,7 +74,8 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 	}
 
 	// The application's middlewares can include a stage of the library, such as middleware.Leased. Its transient error
-	// has not passed insideMiddlewares, so it lacks the mark of Excuse, and only the recorded result shows its origin.
+	// has not passed insideMiddlewares, so it lacks the mark of MarkAsLibraryError, and only the recorded result shows
+	// its origin.
 	if r := d.Result(); r.FailedInside && inbox.Transient(r.Cause) {
 		return err
 	}
@@ -98,7 +100,7 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 
 		var produced []*message.Message
 
-		// If announcePart fails, the message must not run, and the error ends the run like one of the inner stages.
+		// If announcePart fails, the message must not run, and the error is treated like one from the inner stages.
 		err := s.announcePart(d, msg)
 		if err == nil {
 			produced, err = next(msg)

@@ -213,9 +213,9 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 		h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
 	}
 
-	// The counts have rows that cover a minute, and rows that cover an hour. h.deleteCounts deletes only one kind,
-	// which its last argument selects. Hour.Minutes (1) selects the first, and Day.Minutes (60) the second.
-	// The fallback for dialects without purge.sql takes no length, so it runs
+	// The counts have rows that cover a minute, and rows that cover an hour. h.deleteCounts deletes only the rows that
+	// cover as many minutes as its last argument. That is 1 for the chart of an hour (Hour.Minutes, above), and 60 for
+	// the chart of a day (Day.Minutes). The fallback for dialects without purge.sql takes no such argument, so it runs
 	// only once.
 	if h.deleteCounts != sqlrun.NoStatement {
 		errs = append(errs, h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
@@ -224,9 +224,9 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 	return errors.Join(errs...)
 }
 
-// purgeTable deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. It
-// runs statement, from purge.sql, with the box and args. If statement is [sqlrun.NoStatement], it runs the
-// feature's statement "purge" instead.
+// purgeTable deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. Each chunk
+// is a separate transaction at Read Committed. purgeTable runs statement, from purge.sql, with the box and args. If
+// statement is [sqlrun.NoStatement], it runs the feature's statement "purge" instead.
 func (h *History) purgeTable(
 	ctx context.Context,
 	feature *optional.Feature,
@@ -237,7 +237,7 @@ func (h *History) purgeTable(
 ) (err error) {
 	c := &purge.Chunk{Retention: age, Limit: limit}
 
-	// chunk leaves its error in err, because the pace passes on only whether another chunk follows.
+	// deleteChunk leaves its error in err, because h.pace.Do returns only whether another chunk follows.
 	deleteChunk := func() (more bool) {
 		var deleted int64
 		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {

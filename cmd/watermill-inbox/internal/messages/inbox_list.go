@@ -243,7 +243,7 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	if err != nil {
 		return err
 	}
-	return showWaitingAndUnstored(ctx, app, db, rows, nil, f.Limit)
+	return showWaitingAndUnstored(ctx, app, db, rows, nil, f.Limit) // this list has no unstored messages
 }
 
 // listRetrying prints a page of the retrying messages that the inbox stores, ordered by number. If
@@ -268,7 +268,8 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 	}
 
 	// Messages without a number follow the last stored message, so a full page omits them.
-	if len(rows) == f.Limit || s != nil { // a search cannot match a message that is not stored
+	// A search omits them too, because the inbox has no payload or metadata to compare.
+	if len(rows) == f.Limit || s != nil {
 		return showWaitingAndUnstored(ctx, app, db, rows, nil, f.Limit)
 	}
 
@@ -325,8 +326,8 @@ func unstoredFailures(
 			return nil, false, err
 		}
 
-		// A finding with a number (Seq) is a stored row. Two kinds of rows are never delivered again, and do not
-		// count: the original version of an edited message, and the copy of a processed one (StateHandled).
+		// A finding with a number (Seq) is a stored row. Two kinds of rows are never delivered again, and do not count:
+		// the original version of an edited message, and the row of a processed message (StateHandled).
 		stored := slices.ContainsFunc(found, func(finding inbox.Finding) bool {
 			return finding.Seq != 0 && finding.State != inbox.StateEdited && finding.State != inbox.StateHandled
 		})

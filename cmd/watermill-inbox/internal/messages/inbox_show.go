@@ -71,19 +71,20 @@ never failed. Use the console for those.` + rawHelp,
 }
 
 // showNotDead shows an inbox message that is waiting, or the original version of an edited one. The store cannot read
-// messages in other states, so for those it prints only the state and fails the command. payload is the value of
-// --payload.
+// messages in other states, so for those showNotDead prints only the state and fails the command. payload is the value
+// of --payload.
 func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
 	status, err := readInboxStatus(ctx, db, seq)
 	if err != nil {
 		return fmt.Errorf("read message %d: %w", seq, err)
 	}
-	if status.state == "" {
+	if status.state == "" { // no row has this number
 		return reportNotFound(app, seq)
 	}
 
-	// Try ReadWaiting, and then ReadEdited. An error from either fails the command only if status says that the
-	// method should have found the row. Otherwise reportCannotShow's explanation of the state applies.
+	// Try ReadWaiting, and then ReadEdited. An error other than ErrNoRow is returned only if status says that the
+	// method should have found the row; canGiveUp says that for ReadWaiting. Otherwise reportCannotShow's explanation
+	// of the state applies.
 	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
 	if err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})

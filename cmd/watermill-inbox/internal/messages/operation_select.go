@@ -43,8 +43,9 @@ func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*
 	return s, s.addMatching(ctx, o, progress)
 }
 
-// addNumbered adds the rows that the user named. Each skipped row is reported individually. A "reused-"
-// row is selected, and recorded for a warning.
+// addNumbered adds the rows that the user named. It raises the limit of s.skipped, so that the report names each
+// skipped row. A "reused-" row is selected, and, if the operation has requiresNumberForReused, added to s.reused for a
+// warning.
 func (s *selectedRows) addNumbered(ctx context.Context, o operation, seqs []int64, progress *cli.Progress) error {
 	s.skipped.limit = len(seqs)
 
@@ -57,8 +58,8 @@ func (s *selectedRows) addNumbered(ctx context.Context, o operation, seqs []int6
 	})
 }
 
-// addMatching adds the rows that match the filters and the search. A "reused-" row is recorded, but
-// not selected.
+// addMatching adds the rows that match the filters and the search. If the operation has requiresNumberForReused, a
+// "reused-" row is only added to s.reused, because the user must choose it by number.
 func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *cli.Progress) error {
 	var after int64
 	for {
@@ -148,9 +149,10 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 	return nil
 }
 
-// findUnchanged returns up to limit rows of page that the operation did not change, so that the report can name
-// them. The stores return only the number of changed rows, which the caller passes as changed, so findUnchanged
-// reads the rows again. It misses a row that another process has changed meanwhile, because that row looks changed.
+// findUnchanged returns up to limit rows that the operation did not change, so that the report can name them. page
+// holds the numbers that the operation has passed to the store in one call. The stores return only the number of
+// changed rows, which the caller passes as changed, so findUnchanged reads the rows again. It misses a row that another
+// process has changed meanwhile, because that row looks changed.
 func (o operation) findUnchanged(ctx context.Context, page []int64, changed, limit int) (rows []rowStatus, err error) {
 	// Stop reading once every unchanged row is found.
 	limit = min(len(page)-changed, limit)
@@ -177,7 +179,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 		// If the store changed no row of the page, every row is unchanged. Otherwise a row is unchanged if the
 		// operation still applies to its state, or if it still exists although the operation would have deleted or
 		// renumbered it.
-		notRemoved := o.removesNumber && row.state != ""
+		notRemoved := o.removesNumber && row.state != "" // a missing row has no state
 		if changed == 0 || o.isEligible(row) || notRemoved {
 			rows = append(rows, row)
 		}

@@ -19,9 +19,10 @@ const (
 	maxSuggestions = 5
 )
 
-// warnIfUnknown warns if no row of the box matches the name of a pause, and prints and returns similar names. It
-// cannot reject the name, because a new or idle consumer or topic has no rows. If the lookup fails, it warns about
-// that, and does not report the name as unknown.
+// warnIfUnknown warns if no row of the box matches the name of a pause, and prints and returns similar names. For a
+// known consumer, it does so if the name also exists with a service prefix. It cannot reject the name, because a new or
+// idle consumer or topic has no rows. If the lookup fails, it warns about that, and does not report the name as
+// unknown.
 func (b messageBox) warnIfUnknown(
 	ctx context.Context,
 	app *cli.App,

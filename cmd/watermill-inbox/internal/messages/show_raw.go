@@ -47,7 +47,7 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 			return cli.Usagef("--json cannot be combined with --raw or --output; to include the payload in the JSON, use --payload")
 		}
 
-		seqs, err := parseSeqs(args)
+		seqs, err := parseSeqs(args) // a show command takes exactly one number
 		if err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 
 // writeRaw writes payload to file, which it creates or overwrites, or to standard output if file is "" or "-". A
 // payload is untrusted, and its control characters could act as commands to a terminal, so writeRaw rejects such a
-// payload if standard output is one.
+// payload if standard output is a terminal.
 func writeRaw(app *cli.App, payload []byte, file string) error {
 	if file != "" && file != "-" {
 		if err := os.WriteFile(file, payload, 0o600); err != nil { // payloads may hold secrets
@@ -124,7 +124,7 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
-	if status.state == "" {
+	if status.state == "" { // no row has this number
 		return nil, reportNotFound(app, seq)
 	}
 	if status.state != stateEdited || status.erased {

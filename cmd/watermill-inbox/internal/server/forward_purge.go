@@ -18,8 +18,8 @@ const purgeInterval = 5 * time.Minute
 
 // purgeLoop periodically deletes outbox messages past their retention, until ctx is canceled.
 //
-// It runs the same loop as a service's router, which a producer that only inserts rows does not have. The loop also
-// reports the purged rows, and the lag: how long the oldest row has outlived its retention.
+// A service's router runs the same loop. The command needs it for producers that only insert rows, and so have no
+// router. The loop also reports the purged rows, and the lag: how long the oldest row has outlived its retention.
 func purgeLoop(
 	ctx context.Context,
 	outbox *outboxstore.Store,
@@ -42,5 +42,5 @@ func purgeLoop(
 		Purged:   telemetry.NewPurged(provider).Outbox,
 	}
 
-	_ = loop.Run(ctx) // Run passes its errors to Failed
+	_ = loop.Run(ctx) // Run passes its errors to OnError
 }
