@@ -91,7 +91,7 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 
 	decode := h.decoder.Load()
 	if decode == nil {
-		stored.DecodeErr = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message decoded")
+		stored.DecodeErr = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
 		return
 	}
 
