@@ -109,7 +109,7 @@ func (h *Harness) awaitStep(s *step, stopWaiting <-chan struct{}) error {
 	case <-s.done:
 		done = true
 	case <-time.After(h.timeout):
-		h.timedOut = true
+		h.timedOut = true // so that stopRouter does not wait for the blocked handler
 		return fmt.Errorf("%s did not finish within %s; check that the handler writes through uow.Tx, because a write on the pool can wait for the handler's own transaction, or raise Config.CloseTimeout if it needs more time\n\n%s",
 			s.name, h.timeout, handlerStacks())
 	}

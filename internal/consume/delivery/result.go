@@ -177,7 +177,7 @@ func (d *Delivery) SetAbandonedBy(err *AbandonedError) {
 }
 
 // ForgetRuns resets [Result.Runs]. It is called before the application's middlewares run, so that their result is not
-// compared with the runs from before an immediate retry. d may be nil.
+// compared with the runs that an earlier call of those middlewares has made. d may be nil.
 func (d *Delivery) ForgetRuns() {
 	d.withResult(func(r *Result) { r.Runs = Runs{} })
 }
