@@ -97,8 +97,8 @@ func (c *activityCache) readView(ctx context.Context, r activityRange, owner *co
 	}
 
 	// A range that was never read has the zero time, and so counts as expired.
-	if known := c.views[r]; time.Since(known.readAt) < owner.intervals.detailsTTL {
-		return known, nil
+	if cached := c.views[r]; time.Since(cached.readAt) < owner.intervals.detailsTTL {
+		return cached, nil
 	}
 
 	v := activityView{byName: map[string]activityRow{}, readAt: time.Now()}
@@ -110,13 +110,13 @@ func (c *activityCache) readView(ctx context.Context, r activityRange, owner *co
 			c.tables[b] = activity.NewCountsTable(b.unitOfWork)
 		}
 
-		all, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)
+		seriesByName, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)
 		v.Missing = errors.Is(err, errors.ErrUnsupported)
 		if err != nil && !v.Missing {
 			return err
 		}
 
-		for name, series := range all {
+		for name, series := range seriesByName {
 			v.byName[name] = newActivityRow(series)
 		}
 

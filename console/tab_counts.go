@@ -33,25 +33,25 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	case <-time.After(time.Until(deadline)):
 	}
 
-	known, _ := c.sampler.snapshot()
+	cached, _ := c.sampler.snapshot()
 
 	// tabFailuresTTL is the longer of the two cache times for tabs. Twice that time lets a page show expired counts
 	// while their refresh is still running. Older counts are not shown.
 	expiry := 2 * c.intervals.tabFailuresTTL
-	if time.Since(known.countsReadAt) > expiry {
+	if time.Since(cached.countsReadAt) > expiry {
 		return nil
 	}
 
 	// If the consumer has no counts, add an empty entry. withFailureCounts then marks its dead and retrying
 	// counts as lower bounds if the failure groups have reached their limit.
-	all := known.counts
+	all := cached.counts
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == consumer }) {
 		all = append(slices.Clip(all), messageCounts{Consumer: consumer})
 	}
 
 	const failuresKnown = true // their age is checked below
 	var sum messageCounts
-	for _, s := range withFailureCounts(all, known.failures, failuresKnown) {
+	for _, s := range withFailureCounts(all, cached.failures, failuresKnown) {
 		if c.countsBelongTo(s, b, consumer) {
 			sum.Pending = sum.Pending.plus(s.Pending)
 			sum.Scheduled = sum.Scheduled.plus(s.Scheduled)
@@ -64,7 +64,7 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	counts := map[string]limitedCount{"pending": sum.Pending, "scheduled": sum.Scheduled, "running": sum.Running}
 
 	// The dead and retrying counts come from the failure groups, which are read separately and can be too old alone.
-	if time.Since(known.failuresReadAt) <= expiry {
+	if time.Since(cached.failuresReadAt) <= expiry {
 		counts["dead"] = sum.Dead
 		counts["retrying"] = sum.Retrying
 	}
@@ -81,11 +81,11 @@ func (c *console) refreshTabCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()
 
-	known, err := c.sampler.sampleForRequest(ctx, c.intervals.tabCountsTTL)
+	cached, err := c.sampler.sampleForRequest(ctx, c.intervals.tabCountsTTL)
 	if err != nil {
 		return err
 	}
-	if time.Since(known.failuresReadAt) < c.intervals.tabFailuresTTL {
+	if time.Since(cached.failuresReadAt) < c.intervals.tabFailuresTTL {
 		return nil
 	}
 

@@ -245,7 +245,7 @@ func isProcessedOrAccepted(state string) bool {
 // waiting. insertInboxRow then runs a second query, which at Read Committed sees that row.
 //
 // It also reads the connection's search path, stores it in s.searchPath, and passes it to keepTablesReachable.
-func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, first string, err error) {
+func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
 	// The driver's interfaces move all of these to the heap, so they share one allocation.
 	call := &struct {
 		args        [5]any
@@ -261,12 +261,12 @@ func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, fi
 	call.path.String = lastPath
 	call.dest = [2]any{&call.found, &call.path}
 
-	read, err := s.db.Row(ctx, s.sql.begin.forKey(key), call.args[:], call.dest[:]...)
+	returnedRow, err := s.db.Row(ctx, s.sql.begin.forKey(key), call.args[:], call.dest[:]...)
 	if err != nil {
 		return "", key.MessageID, err
 	}
 
-	if read {
+	if returnedRow {
 		if call.path.String != lastPath {
 			path := call.path.String
 			s.searchPath.Store(&path)
@@ -299,9 +299,9 @@ func (s *sqlDedup) insertArgs(key inbox.Key) []any {
 
 // find returns the state and message ID of the inbox row that has the key's ID or idempotency key. The state
 // is "" if there is no such row.
-func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
-	_, err = s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &first}[:s.sql.findColumns]...)
-	return state, first, err
+func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
+	_, err = s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &firstID}[:s.sql.findColumns]...)
+	return state, firstID, err
 }
 
 // findArgs returns the arguments of the find and find_first statements.

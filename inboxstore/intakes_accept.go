@@ -92,16 +92,16 @@ func (q intakeQueue) appendStored(
 	e := envelopes[0]
 
 	// The lookup comes first, because the append would replace a dead row.
-	known, err := q.findPredecessor(ctx, e.Message.UUID)
+	predecessor, err := q.findPredecessor(ctx, e.Message.UUID)
 	if err != nil {
 		return nil, err
 	}
-	if known != nil {
-		if q.isRedelivery(e.Message, known) {
-			duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: known.seq}
+	if predecessor != nil {
+		if q.isRedelivery(e.Message, predecessor) {
+			duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: predecessor.seq}
 			return []outboxstore.Result{duplicate}, q.deleteNewIntakeRow(ctx)
 		}
-		if err := q.checkCollision(e.Message, known.message, known.origin.Intake); err != nil {
+		if err := q.checkCollision(e.Message, predecessor.message, predecessor.origin.Intake); err != nil {
 			return nil, err
 		}
 	}
@@ -113,7 +113,7 @@ func (q intakeQueue) appendStored(
 
 	encoded := withMetadata(e, rowformat.EncodeMap(consumer, e.Message.UUID, e.Message, origin))
 
-	results, keptKnown, err := q.appendSuperseding(ctx, encoded, e.Message, known)
+	results, keptPredecessor, err := q.appendSuperseding(ctx, encoded, e.Message, predecessor)
 	if err != nil {
 		return nil, err
 	}
@@ -124,9 +124,9 @@ func (q intakeQueue) appendStored(
 	// If findPredecessor has found a dead row under the unprefixed ID, the append has not replaced it, because the IDs
 	// differ. A replay of that row would run the message again, so discard_dead deletes it, unless appendSuperseding
 	// has kept it as a "reused-" row. queryConsumers serves only to run that statement.
-	if known != nil && !keptKnown && known.message.UUID != e.Message.UUID {
+	if predecessor != nil && !keptPredecessor && predecessor.message.UUID != e.Message.UUID {
 		err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
-			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(known.seq))
+			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(predecessor.seq))
 			return err
 		})(ctx)
 	}
@@ -162,12 +162,12 @@ func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) 
 // therefore also accepts a dead row with the unprefixed ID, if its header names this very message.
 func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, error) {
 	in := &q.opts.Intake
-	known, err := q.findUnprocessed(ctx, id)
+	predecessor, err := q.findUnprocessed(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	if known != nil {
-		return known, nil
+	if predecessor != nil {
+		return predecessor, nil
 	}
 
 	// in.MessageID is the message's ID in the intake, without the prefix. A sibling is a further message that the same
@@ -177,15 +177,15 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 		return nil, nil
 	}
 
-	known, err = q.findUnprocessed(ctx, in.MessageID)
+	predecessor, err = q.findUnprocessed(ctx, in.MessageID)
 	if err != nil {
 		return nil, err
 	}
-	if known == nil || known.state != storedDead || !q.isSameMessage(known.origin.Intake) {
+	if predecessor == nil || predecessor.state != storedDead || !q.isSameMessage(predecessor.origin.Intake) {
 		return nil, nil
 	}
 
-	return known, nil
+	return predecessor, nil
 }
 
 // findUnprocessed returns the target's unprocessed row with the given ID, or nil.
@@ -207,9 +207,9 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 // isRedelivery reports whether msg is an unchanged redelivery of the stored message known, which it must then
 // not replace; see [delivery.IntakeOptions.AckIfStoredUnchanged]. A requeue from a dead-letter topic has the same
 // payload too, so only its position or metadata distinguishes it from a redelivery.
-func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
+func (q intakeQueue) isRedelivery(msg *message.Message, predecessor *record) bool {
 	in := &q.opts.Intake
-	from := known.origin.Intake
+	from := predecessor.origin.Intake
 	if !q.opts.AckIfStoredUnchanged || !q.isSameMessage(from) {
 		return false
 	}
@@ -226,10 +226,10 @@ func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 	// record. For other brokers, msg counts as a redelivery if the stored message already has all its metadata.
 	if q.opts.KafkaValues != "" {
 		position := introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues)
-		return introspect.IsSavedRecord(position, known.origin.KafkaValues)
+		return introspect.IsSavedRecord(position, predecessor.origin.KafkaValues)
 	}
 
-	return hasMetadata(known.message, transport.StableMetadata(msg.Metadata))
+	return hasMetadata(predecessor.message, transport.StableMetadata(msg.Metadata))
 }
 
 // finishDuplicate handles the envelope e, which the target has skipped as a duplicate with the result r. It
@@ -308,10 +308,10 @@ func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
 		return nil
 	}
 
-	release := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
+	deleteRow := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		return q.intakes.deleteInboxRow(ctx, &q.opts.Intake)
 	})
-	return wrap("accept", release(ctx))
+	return wrap("accept", deleteRow(ctx))
 }
 
 // checkCollision returns an error if original is a different message from another intake. from may be nil.

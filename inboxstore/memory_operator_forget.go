@@ -82,8 +82,8 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 
 	for id, row := range o.dedup.rows {
 		canceledOrErased := row.accepted != nil && (row.accepted.canceled || row.accepted.erased)
-		marked := erased[row.key.MessageID] || canceledOrErased
-		if id.consumer != consumer || !row.isProcessed() || marked {
+		mustStaySkipped := erased[row.key.MessageID] || canceledOrErased
+		if id.consumer != consumer || !row.isProcessed() || mustStaySkipped {
 			continue
 		}
 

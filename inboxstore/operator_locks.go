@@ -131,13 +131,13 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *mes
 		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
 	}
 
-	again, err := s.facts.read(ctx, c.id)
+	reread, err := s.facts.read(ctx, c.id)
 	if err != nil {
 		return err
 	}
 
-	now := again.rowsOfConsumer(c.consumer, c.id, nil)
-	if !isSameRow(c.inboxRow, now.inboxRow) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
+	current := reread.rowsOfConsumer(c.consumer, c.id, nil)
+	if !isSameRow(c.inboxRow, current.inboxRow) || !slices.EqualFunc(c.stored, current.stored, isSameRow) {
 		return errRowsChanged
 	}
 

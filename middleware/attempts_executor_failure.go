@@ -55,7 +55,7 @@ const noAdvanceCount = false
 
 // afterError returns the result of a delivery for which the following stages have returned cause. s is the delivery's
 // entry in [identity.ReuseDetector], which detects an ID that arrives with different payloads.
-func (e *executor) afterError(s identity.TrackedDelivery, cause error, hasAdvanceCount bool) error {
+func (e *executor) afterError(tracked identity.TrackedDelivery, cause error, hasAdvanceCount bool) error {
 	e.record.Delivery.SetOutcome(delivery.Failed, cause)
 
 	// Storing the message outdates the cached summary of the stored messages. [executor.finishDelivery] normally
@@ -97,7 +97,7 @@ func (e *executor) afterError(s identity.TrackedDelivery, cause error, hasAdvanc
 
 	// Under Config.Strict, keep this payload even if another payload with its ID has succeeded meanwhile.
 	if e.payloadSaver != nil {
-		return e.payloadSaver.saveIfSuperseded(e, s, r)
+		return e.payloadSaver.saveIfSuperseded(e, tracked, r)
 	}
 	return nil
 }

@@ -124,19 +124,19 @@ func (s *forwarderSession) joinPeers() (leave func()) {
 		return func() {}
 	}
 
-	store := s.f.source.Wake()
-	if store == nil {
+	storeWake := s.f.source.Wake()
+	if storeWake == nil {
 		return func() {}
 	}
 
 	peersByStore.Lock()
 	defer peersByStore.Unlock()
 
-	if peersByStore.m[store] == nil {
-		peersByStore.m[store] = &forwarderPeers{}
+	if peersByStore.m[storeWake] == nil {
+		peersByStore.m[storeWake] = &forwarderPeers{}
 	}
 
-	p := peersByStore.m[store]
+	p := peersByStore.m[storeWake]
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -151,7 +151,7 @@ func (s *forwarderSession) joinPeers() (leave func()) {
 
 		p.claimSignals = slices.DeleteFunc(p.claimSignals, func(w wakeSignal) bool { return w == s.claimNow })
 		if len(p.claimSignals) == 0 {
-			delete(peersByStore.m, store)
+			delete(peersByStore.m, storeWake)
 		}
 	}
 }

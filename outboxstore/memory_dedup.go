@@ -141,8 +141,8 @@ func (m *Memory) tryInsert(
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	for _, id := range b.dedupKeys(i) {
-		row, exists := m.byDedupKey[id]
+	for _, dedupKey := range b.dedupKeys(i) {
+		row, exists := m.byDedupKey[dedupKey]
 		if !exists {
 			continue
 		}
@@ -180,8 +180,8 @@ func (m *Memory) tryInsert(
 	}
 	row.envelope.DueAt = row.due
 
-	for _, id := range b.dedupKeys(i) {
-		m.byDedupKey[id] = row
+	for _, dedupKey := range b.dedupKeys(i) {
+		m.byDedupKey[dedupKey] = row
 	}
 	m.rows[seq] = row
 	call.rows = append(call.rows, row)
@@ -224,8 +224,8 @@ func (m *Memory) endAppend(call *memoryAppend, committed bool) {
 
 	// call.hiddenRows includes this call's own rows, so any further entry is a row of a later call.
 	committedRows := committed && len(call.rows) > 0
-	releasedLaterCalls := len(call.hiddenRows) > len(call.rows)
-	if committedRows || releasedLaterCalls {
+	revealedLaterCalls := len(call.hiddenRows) > len(call.rows)
+	if committedRows || revealedLaterCalls {
 		m.wake.signal()
 	}
 }

@@ -41,7 +41,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	due = due[:min(request.Limit, len(due))]
 
 	claimed := make([]Claimed, len(due))
-	var total int64
+	var totalBytes int64
 	for i, row := range due {
 		row.state = Leased
 		row.owner = request.Owner
@@ -61,8 +61,8 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		// Record the size now, because a Source that wraps this one may change the message. The row that reaches
 		// MaxBytes is still leased, so a message that is larger than the limit can be published.
 		claimed[i].storedBytes = claimed[i].bytes()
-		total += claimed[i].storedBytes
-		if total >= request.MaxBytes {
+		totalBytes += claimed[i].storedBytes
+		if totalBytes >= request.MaxBytes {
 			return claimed[:i+1], nil
 		}
 	}

@@ -179,7 +179,8 @@ func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 // Requeuer receives it a second time, with the same UUID. With the default ID, the inbox would skip it as a
 // duplicate, and the message would be lost.
 func (s *handlerSpec) setRequeuerMessageID() {
-	if s.addedThroughRouter || s.name != "requeuer" || s.cfg.MessageID != nil {
+	isRequeuer := !s.addedThroughRouter && s.name == "requeuer"
+	if !isRequeuer || s.cfg.MessageID != nil {
 		return
 	}
 
@@ -228,8 +229,9 @@ func (h *handler) reportOutputRisks(next message.HandlerFunc) message.HandlerFun
 
 		// The outbox keeps the order only of messages with an ordering key. That can matter if the input is
 		// ordered, or if one call returns several messages.
+		const anyTopic = ""
 		hasOrder := receivesInOrder || len(produced) > 1
-		losesOrder := hasOrder && outboxstore.FromMessage("", produced[0]).OrderingKey == ""
+		losesOrder := hasOrder && outboxstore.FromMessage(anyTopic, produced[0]).OrderingKey == ""
 		if losesOrder && h.markReported(logOutputUnordered.Event) {
 			logOutputUnordered.Log(h.router.logger, h.logFields())
 		}

@@ -143,7 +143,7 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	// slotWaiters, which has one bit for each gate that waits for room under Rule.Running. [gate.shareSlots] reads it
 	// to keep one queue from starving the other.
 	var slotWaiters atomic.Int32
-	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
+	reachedLimitCounter := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
 	newGate := func(queue string) storage.Gate {
 		return &gate{
 			cfg:               s.cfg,
@@ -151,7 +151,7 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 			db:                s.db,
 			budget:            searchBudget,
 			logger:            settings.Logger,
-			countReachedLimit: count,
+			countReachedLimit: reachedLimitCounter,
 			sortsLikeGo:       sortsLikeGo,
 			slotWaiters:       &slotWaiters,
 			keyCursors:        map[string]keyCursor{},

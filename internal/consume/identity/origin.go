@@ -47,15 +47,15 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 
 	// Compute the key as a retry would, without the subscriber's values. A part that differs depends on them.
-	entry := d.Entry().Key
+	entryKey := d.Entry().Key
 	asRetry := inbox.Key{MessageID: r.BeforeMiddlewares.UUID}
 	if !resolver.OnlyUUID {
 		asRetry, _ = resolver.estimateKey(consumer, r.BeforeMiddlewares.Message(d.WithoutTransport(ctx)))
 	}
 
-	r.Details.TransportID = asRetry.MessageID != entry.MessageID && ValidID(entry.MessageID)
-	r.Details.TransportTenant = asRetry.Tenant != entry.Tenant
-	r.Details.TransportKey = asRetry.IdempotencyKey != entry.IdempotencyKey
+	r.Details.TransportID = asRetry.MessageID != entryKey.MessageID && ValidID(entryKey.MessageID)
+	r.Details.TransportTenant = asRetry.Tenant != entryKey.Tenant
+	r.Details.TransportKey = asRetry.IdempotencyKey != entryKey.IdempotencyKey
 	// The subscriber decorators run again on a retry. Decorated keeps the message from being lost if they then drop
 	// their own output. AddedMetadata lets the retry restore the entries that they cannot add again.
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
@@ -64,8 +64,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected
 		// key function also applies to stored messages.
-		stored, _ := resolver.estimateKey(consumer, d.Original.Message(d.WithoutTransport(d)))
-		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
+		fromOriginal, _ := resolver.estimateKey(consumer, d.Original.Message(d.WithoutTransport(d)))
+		r.Details.RecomputeKey = fromOriginal.IdempotencyKey == r.Key.IdempotencyKey && fromOriginal.Tenant == r.Key.Tenant
 		// An unconfirmed key is still reliable if no middleware affects it. Canceling the message then covers that key.
 		r.Details.KeyFromMessage = r.IsProvisional() && !r.KeyNeedsMiddlewares(ctx)
 	}

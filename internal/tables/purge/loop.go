@@ -91,7 +91,8 @@ func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error 
 		// A call that fails may have deleted some rows, so they are counted first.
 		var n int64
 		n, err = l.Purge(ctx)
-		l.Purged.Add(ctx, n, "")
+		const noLabel = ""
+		l.Purged.Add(ctx, n, noLabel)
 		if err != nil {
 			return false
 		}

@@ -39,8 +39,8 @@ func NewStrategy(w *Watcher, next message.HandlerFunc) *Strategy {
 func (s *Strategy) RecordForWaiting(ctx context.Context) identity.Record {
 	w := s.watcher
 	r := *s.watcher.Entered
-	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.IDUnchanged.Load()
-	if r.Changes.IDChanged.Load() || w.isMarkedSplitting() || untested || r.KeyNeedsMiddlewares(ctx) {
+	keyUntested := w.Consumers.IdempotencyKey != nil && !r.Changes.IDUnchanged.Load()
+	if r.Changes.IDChanged.Load() || w.isMarkedSplitting() || keyUntested || r.KeyNeedsMiddlewares(ctx) {
 		return s.probedRecord(ctx)
 	}
 	return r
@@ -113,41 +113,41 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	r.Details.PassedOn = r.Delivery.Result().PassedOn
 	id := key.MessageID
 
-	seen := r.Delivery.PartIDs()
-	known := partsOf(r)
-	if len(seen) > len(known) {
-		known = seen
+	partsOfRun := r.Delivery.PartIDs()
+	knownParts := partsOf(r)
+	if len(partsOfRun) > len(knownParts) {
+		knownParts = partsOfRun
 	}
 
 	// No probe is needed if nothing suggests parts, and the ID is either unchanged or confirmed by the row.
-	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
-	confirmedID := id == r.Details.InnerID && r.Details.KeyConfirmed
-	if known == nil && (ownID || confirmedID) && !s.watcher.treatsAsSplit() {
+	idUnchanged := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
+	idConfirmedByRow := id == r.Details.InnerID && r.Details.KeyConfirmed
+	if knownParts == nil && (idUnchanged || idConfirmedByRow) && !s.watcher.treatsAsSplit() {
 		return withParts(r, key, nil)
 	}
 
 	// Unless the probe shows more, the ID counts as that of a first part.
-	if len(known) < 2 && identity.ValidID(id) {
-		known = []string{id}
+	if len(knownParts) < 2 && identity.ValidID(id) {
+		knownParts = []string{id}
 	}
 
-	d := s.probeAfterFailure(ctx)
-	if d == nil {
-		return withParts(r, key, known)
+	probe := s.probeAfterFailure(ctx)
+	if probe == nil {
+		return withParts(r, key, knownParts)
 	}
 
 	r.Details.PassedOn = true
-	probed, _ := d.ConfirmedKey()
-	parts := d.PartIDs()
+	probedKey, _ := probe.ConfirmedKey()
+	probedParts := probe.PartIDs()
 
-	probeContradictsRun := parts == nil && (seen != nil || probed.MessageID != id)
+	probeContradictsRun := probedParts == nil && (partsOfRun != nil || probedKey.MessageID != id)
 	switch {
 	case probeContradictsRun:
-		return withParts(r, key, known)
-	case parts != nil && ownID: // the row's ID must not depend on which part has failed
-		return withParts(r, probed, parts)
+		return withParts(r, key, knownParts)
+	case probedParts != nil && idUnchanged: // the row's ID must not depend on which part has failed
+		return withParts(r, probedKey, probedParts)
 	default:
-		return withParts(r, key, parts)
+		return withParts(r, key, probedParts)
 	}
 }
 
@@ -238,24 +238,24 @@ func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Rec
 // forDeadHook returns r with the IDs under which the store deduplicates the dead hook; see
 // [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole, because the hook could
 // otherwise compensate for a processed message.
-func forDeadHook(r identity.Record, whole bool) identity.Record {
+func forDeadHook(r identity.Record, countsAsWhole bool) identity.Record {
 	r = r.WithRowID()
-	row := r.Key.MessageID
+	rowID := r.Key.MessageID
 	id := r.MessageKey().MessageID
 	parts := partsOf(r)
 
-	if whole {
-		id = identity.MessageIDOfRow(row, r.Details.Origin)
+	if countsAsWhole {
+		id = identity.MessageIDOfRow(rowID, r.Details.Origin)
 	}
 
 	r = r.ForDeadHook(id)
 
 	// The row's ID has the form "ID#DIGEST", in which a long ID is truncated. Find the part with that ID.
-	prefix, _ := identity.CutDigest(row)
-	own := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, identity.MaxPrefix) == prefix })
-	rowIDDerivesFromPart := own >= 0 && parts[own] != row
+	prefix, _ := identity.CutDigest(rowID)
+	rowPart := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, identity.MaxPrefix) == prefix })
+	rowIDDerivesFromPart := rowPart >= 0 && parts[rowPart] != rowID
 	if r.Details.FormerID == "" && rowIDDerivesFromPart { // the message's other rows have that ID in common
-		r.Details.FormerID = parts[own]
+		r.Details.FormerID = parts[rowPart]
 	}
 
 	return r

@@ -54,9 +54,9 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 	}
 
 	// Without the table of definitions, the schedule still runs, but cannot detect changes.
-	stored, defineErr := s.Store.definitions(ctx, s.Name)
-	if defineErr != nil && !errors.Is(defineErr, errors.ErrUnsupported) {
-		return p, defineErr
+	stored, definitionsErr := s.Store.definitions(ctx, s.Name)
+	if definitionsErr != nil && !errors.Is(definitionsErr, errors.ErrUnsupported) {
+		return p, definitionsErr
 	}
 
 	p.progressNames = []string{s.configured.progressName}
@@ -72,15 +72,15 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 
 	// Store the definition before initProgress stores the progress, so that no replica finds a new progress without its
 	// definition.
-	if defineErr == nil {
-		defineErr = s.saveDefinition(ctx, stored, p)
+	if definitionsErr == nil {
+		definitionsErr = s.saveDefinition(ctx, stored, p)
 	}
-	if defineErr != nil {
-		if !errors.Is(defineErr, errors.ErrUnsupported) {
-			return p, defineErr
+	if definitionsErr != nil {
+		if !errors.Is(definitionsErr, errors.ErrUnsupported) {
+			return p, definitionsErr
 		}
 		if !s.changeChecked {
-			logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": defineErr.Error()})
+			logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": definitionsErr.Error()})
 		}
 	}
 	s.changeChecked = true
@@ -127,7 +127,8 @@ func (s *Schedule) addAliases(
 		}
 
 		sameTicks := s.hasTicksOf(d)
-		if !sameTicks && !p.doneUntil.IsZero() {
+		serviceHasProgress := !p.doneUntil.IsZero()
+		if !sameTicks && serviceHasProgress {
 			if cron := s.cronOf(d); cron != nil {
 				alias := aliasProgress{cron: cron, changedAt: d.changedAt, doneUntil: done}
 				p.independentAliases = append(p.independentAliases, alias)
