@@ -121,7 +121,7 @@ func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error)
 // first three counts mean the same as in [messageCounts].
 type delayedBreakdown struct {
 	scheduled, retrying, withoutFailureRecord int64
-	rowsExamined                              int64 // scheduled plus retrying, including the retries that retrying omits
+	rowsExamined                              int64 // all rows that were read, also those of a retry queue
 }
 
 // fillDelayedBreakdown sets Scheduled, delayedRetrying and withoutFailureRecord in each entry of all. It counts how

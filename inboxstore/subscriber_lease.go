@@ -203,8 +203,8 @@ func (c *rowClaim) rolledBack() bool {
 }
 
 // noteNothingToWrite records that the subscriber must not update the row, because a write outside the handler's
-// transaction has stored the outcome, or the row no longer belongs to this delivery. It counts as a fence, so that a
-// caller of renewalState notices the change.
+// transaction has stored the outcome, or the row no longer belongs to this delivery. It is recorded as a fence
+// that has ended with an outcome.
 func (c *rowClaim) noteNothingToWrite() {
 	c.beginFence()
 	c.endFence(withOutcome)

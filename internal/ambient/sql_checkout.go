@@ -70,7 +70,7 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 		return scope, c.bindToScope(ctx, scope)
 	}
 
-	// If this or a later statement meets a broken transaction, the flag has the real connection discarded.
+	// From now on, a statement that fails in a broken transaction causes the real connection to be discarded.
 	c.hasSecondStatement = true
 	return scope, nil
 }

@@ -302,7 +302,7 @@ func (s *scheduler) stopPartition(p *partition) {
 	s.unfinishedBytes -= p.unfinishedBytes
 	close(p.stopped)
 
-	// Otherwise the channel is closed when the partition's last slot is vacated.
+	// If deliveries still occupy slots, deliveriesEnded is closed when the last of those slots is vacated.
 	if p.usedSlots == 0 {
 		close(p.deliveriesEnded)
 	}
