@@ -29,7 +29,7 @@ type activityRow struct {
 	Processed, Failed, Dead int64
 	LastActive              time.Time
 	Bars                    barChart
-	unclampedLastActive     time.Time // LastActive as the database reported it, even if that is in the future
+	unclampedLastActive     time.Time // LastActive on the database's clock, for the comparison with heartbeats
 }
 
 // newActivityRow sums the counts of all periods of s, and builds their bar chart. The row's LastActive is never in the
@@ -70,7 +70,7 @@ type activityView struct {
 
 // activityCache holds the last result for each range.
 type activityCache struct {
-	semaphore chan struct{}                  // a semaphore that guards the other fields
+	semaphore chan struct{}                  // guards the other fields
 	tables    map[*box]*activity.CountsTable // each box's reader, created on first use
 	views     map[activityRange]activityView
 }
@@ -83,8 +83,9 @@ func newActivityCache() *activityCache {
 	}
 }
 
-// readView returns the activity of the inbox and the outbox of owner in the range r. If the cached view has expired,
-// it queries the database and caches the result. A missing table is not an error, but sets Missing.
+// readView returns the activity of the inbox and the outbox of owner in the range r. If the cached view has expired, it
+// queries the database and caches the result. A missing table is not an error, but sets Missing. The caller fills in
+// Range, Ranges and Unread.
 //
 // The semaphore is a channel instead of a mutex, so that a request can time out while it waits for another
 // request's query.

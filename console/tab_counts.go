@@ -63,7 +63,7 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 
 	counts := map[string]limitedCount{"pending": sum.Pending, "scheduled": sum.Scheduled, "running": sum.Running}
 
-	// The dead and retrying counts come from the failure groups, which are read separately and can be too old alone.
+	// The dead and retrying counts come from the failure groups, which are read separately and so have their own age.
 	if time.Since(cached.failuresReadAt) <= expiry {
 		counts["dead"] = sum.Dead
 		counts["retrying"] = sum.Retrying
@@ -94,8 +94,8 @@ func (c *console) refreshTabCounts(ctx context.Context) error {
 	return err
 }
 
-// countsBelongTo reports whether s counts messages of b and of consumer. An empty consumer selects
-// all of them.
+// countsBelongTo reports whether s counts messages of b and of consumer. An empty consumer selects all consumers. The
+// outbox's counts are those without a consumer.
 func (c *console) countsBelongTo(s messageCounts, b *box, consumer string) bool {
 	ofOutbox := s.Consumer == ""
 	sameBox := ofOutbox == (b == c.outbox)
@@ -103,9 +103,9 @@ func (c *console) countsBelongTo(s messageCounts, b *box, consumer string) bool 
 	return sameBox && (consumer == "" || consumer == s.Consumer)
 }
 
-// correctedByPage returns the cached count n, corrected so that it does not contradict the first page of its list,
-// which has rows messages. whole reports that the page has every message of the list, so rows is the exact count.
-// Otherwise rows is a lower bound, which replaces n only if n is smaller.
+// correctedByPage returns the cached count n, corrected so that it does not contradict the first page of its list, on
+// which the number of messages is rows. whole reports that the page has every message of the list, so rows is the exact
+// count. Otherwise rows is a lower bound, which replaces n only if n is smaller.
 func (n limitedCount) correctedByPage(rows int, whole bool) limitedCount {
 	if whole || n.N < int64(rows) {
 		return limitedCount{N: int64(rows), More: !whole}

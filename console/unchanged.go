@@ -21,9 +21,9 @@ const maxReread = 2 * pageSize
 // explainUnchanged adds a sentence to result.Unchanged for each message in seqs that the action did not change. It
 // counts its reads in result.rereadCount, so that maxReread limits the whole request.
 //
-// counts is the store's answer for seqs. To learn which messages are unchanged, it rereads
-// each and compares it with its row in before, which was read before the action. It can miss some, for example after
-// a concurrent change, a read error or too many reads. The result page shows only a count for those.
+// counts is the store's answer for seqs. To learn which messages are unchanged, explainUnchanged rereads each and
+// compares it with its row in before, which was read before the action. It can miss some messages, for example after a
+// concurrent change, a read error or too many reads. The result page shows only a count for those.
 func (c *console) explainUnchanged(
 	ctx context.Context, o workOrder, result *changeResult, seqs []int64, before []row, counts outboxstore.Changed,
 ) {
@@ -60,8 +60,8 @@ func (c *console) explainUnchanged(
 // sameState reports whether before and after have the same state and the same due time. For a dead
 // message, it compares only the state.
 //
-// The due time matters because "Retry now" changes nothing else. Every action on a dead message changes its state
-// or removes its number.
+// The due time matters because "Retry now" changes nothing else. Every action on a dead message changes its state, or
+// leaves no row with its seq.
 func sameState(before, after row) bool {
 	// before may come from the table of failed deliveries, but after always comes from the message table. There, a
 	// message that awaits a retry has the state "accepted" and its due time in At, so convert before to that form.

@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// components holds the parts of a Store or a Memory that their common code uses, such as a [Subscriber].
+// components holds the parts of a Store or a Memory that code for both kinds of store needs. A [Subscriber] is such
+// code.
 type components struct {
 	// storeID is equal for stores that are known to share their rows. Comparing the stores is not enough,
 	// because an application can wrap a store or create two on one unit of work.

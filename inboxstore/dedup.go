@@ -36,8 +36,8 @@ type sqlDedup struct {
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
 type dedupStatements struct {
-	// Statement names. A name is [sqlrun.NoStatement] if the dialect lacks an optional statement, and running it then does
-	// nothing and returns no row.
+	// Statement names. A name is [sqlrun.NoStatement] if the dialect lacks an optional statement, and running it then
+	// does nothing and returns no row.
 	//
 	// begin inserts an inbox row. find and findBatch read existing inbox rows by message ID or idempotency key.
 	// retryLeased returns a row if a delayed retry still has its lease. leaseLeft reads the time left on an inbox
@@ -53,19 +53,16 @@ type dedupStatements struct {
 	fenceInboxRows string
 	insertMarker   string
 
-	// The number of columns that find and findBatch return. Older statements lack the last column, the
-	// original's message ID.
+	// The number of columns that find and findBatch return. Older statements lack the last column, the message ID of
+	// the row that was found.
 	findColumns      int
 	findBatchColumns int
 
-	// The keyless batch is a faster insert for messages
-	// without idempotency keys. fence_one is a faster fence for a single message. Its restoring form also restores the
-	// transaction's planner settings.
-	hasKeylessBatch   bool
-	hasFenceOne       bool
-	hasRestoringFence bool
-	canBlockCommits   bool
-	hasRenames        bool
+	hasKeylessBatch   bool // a faster insert of several rows exists for messages without idempotency keys
+	hasFenceOne       bool // a faster fence exists for a single message
+	hasRestoringFence bool // a form of that fence also restores the transaction's planner settings
+	canBlockCommits   bool // a handler's own commit of a shared transaction can be made to fail
+	hasRenames        bool // the dialect can record that a consumer was renamed
 }
 
 // statementVariants names a statement, and a cheaper statement with the same arguments and results for messages
@@ -124,7 +121,7 @@ const (
 	inboxLeased    = "l" // being handled outside a transaction
 )
 
-// maxInsertTries limits how often TryBegin attempts to insert the inbox row. It tries again if the conflicting row has
+// maxInsertTries limits how often TryBegin attempts to insert the inbox row. It retries if the conflicting row has
 // disappeared or had an expired lease. After the last attempt it reports InFlight, so the message is redelivered.
 const maxInsertTries = 3
 
@@ -244,7 +241,8 @@ func isProcessedOrAccepted(state string) bool {
 // The insert reports a NULL state if the conflicting row has another message ID, or was committed while the insert was
 // waiting. insertInboxRow then runs a second query, which at Read Committed sees that row.
 //
-// It also reads the connection's search path, stores it in s.searchPath, and passes it to keepTablesReachable.
+// It also reads the connection's search path, stores it in s.searchPath, and passes it to keepTablesReachable. The path
+// is cached only to save an allocation in the next call.
 func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
 	// The driver's interfaces move all of these to the heap, so they share one allocation.
 	call := &struct {
@@ -452,8 +450,7 @@ func (s *sqlDedup) undoInsertIfStale(
 		return false, nil
 	}
 
-	// Borrowed disables table scans for the statement, and then restores the
-	// settings of the handler's transaction.
+	// Delete the new row, so that it cannot commit and mark a message as processed whose handler has not run.
 	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
 		return err

@@ -23,10 +23,10 @@ import (
 // An intake is a consumer that only stores its messages for a throttled consumer, the target. Both have an
 // inbox row for the message. This file decides what Accept does if the target already has the message's ID or key.
 //
-// The original or predecessor is the message that the target already has. Its delivery header, an entry in the
-// stored metadata, names the intake through which it came. A new message with its ID is a duplicate if it comes
-// from the same intake or has the same content. Otherwise it is a collision, which is rejected because skipping it
-// would lose a message.
+// The original is the message that the target already has. While it is unprocessed, it is also called the predecessor.
+// Its delivery header ([rowformat.Origin]), an entry in the stored metadata, names the intake through which it came. A
+// new message with its ID is a duplicate if it comes from the same intake or has the same content. Otherwise it is a
+// collision, which is rejected because skipping it would lose a message.
 
 // intakeQueue is the queue for one call of Accept by throttle.Intake. It stores the message with a delivery header,
 // and returns [outboxstore.ErrConflict] if the message collides with that of another intake. After an error, the
@@ -122,8 +122,8 @@ func (q intakeQueue) appendStored(
 	}
 
 	// If findPredecessor has found a dead row under the unprefixed ID, the append has not replaced it, because the IDs
-	// differ. A replay of that row would run the message again, so discard_dead deletes it, unless appendSuperseding
-	// has kept it as a "reused-" row. queryConsumers serves only to run that statement.
+	// differ. A replay of that row would run the message again, so discard_dead deletes the row, unless
+	// appendSuperseding has kept it as a "reused-" row. queryConsumers serves only to run that statement.
 	if predecessor != nil && !keptPredecessor && predecessor.message.UUID != e.Message.UUID {
 		err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
 			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(predecessor.seq))
@@ -131,6 +131,7 @@ func (q intakeQueue) appendStored(
 		})(ctx)
 	}
 
+	// Return the caller's message, instead of the copy with the delivery header.
 	results[0].Envelope.Message = e.Message
 	return results, wrap("accept", err)
 }
@@ -204,9 +205,9 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 	return &r, nil
 }
 
-// isRedelivery reports whether msg is an unchanged redelivery of the stored message known, which it must then
-// not replace; see [delivery.IntakeOptions.AckIfStoredUnchanged]. A requeue from a dead-letter topic has the same
-// payload too, so only its position or metadata distinguishes it from a redelivery.
+// isRedelivery reports whether msg is an unchanged redelivery of the stored predecessor, which it must then not
+// replace; see [delivery.IntakeOptions.AckIfStoredUnchanged]. A requeue from a dead-letter topic has the same payload
+// too, so only its position or metadata distinguishes it from a redelivery.
 func (q intakeQueue) isRedelivery(msg *message.Message, predecessor *record) bool {
 	in := &q.opts.Intake
 	from := predecessor.origin.Intake
@@ -269,9 +270,9 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 	return q.deleteNewIntakeRow(ctx)
 }
 
-// requireNotReturning returns [delivery.ErrLastAttemptUnfinished] if the original is running or dead, and has already deleted its
-// inbox row in the intake. The original is then leaving the target, for example to go back to a broker. The new
-// delivery may be that very message, so skipping it as a duplicate could lose it.
+// requireNotReturning returns [delivery.ErrLastAttemptUnfinished] if the original is running or dead, and has already
+// deleted its inbox row in the intake. The original is then leaving the target, for example to go back to a broker. The
+// new delivery may be that very message, so skipping it as a duplicate could lose it.
 func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string, from *rowformat.Intake) error {
 	if !from.HasRow() {
 		return nil
@@ -304,7 +305,7 @@ func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string,
 // the message as a duplicate. No stored message refers to that row, so nothing would delete it if the original became
 // dead. The intake would then keep skipping an ID or key that is free again in the target.
 func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
-	if !q.opts.IntakeRowIsProcessed {
+	if !q.opts.IntakeRowIsProcessed { // this transaction has marked no row as processed
 		return nil
 	}
 
@@ -314,7 +315,8 @@ func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
 	return wrap("accept", deleteRow(ctx))
 }
 
-// checkCollision returns an error if original is a different message from another intake. from may be nil.
+// checkCollision returns an error if original is a different message from another intake. from is the original's
+// intake, or nil if it has passed none.
 func (q intakeQueue) checkCollision(msg, original *message.Message, from *rowformat.Intake) error {
 	if from == nil || q.isSameIntake(from) || hasSameContent(msg, original) {
 		return nil

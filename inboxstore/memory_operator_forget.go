@@ -23,9 +23,10 @@ func (m *Memory) ForgetProcessed(
 	return m.operator.forgetProcessed(ctx, consumer, progress)
 }
 
-// forgetProcessed deletes the consumer's processed messages, and returns their number. It fails unless the consumer
-// is paused or stopped, and waits until no transaction locks one of its messages. The check for transactions and
-// the deletion happen under one hold of the Memory's mutex, so that no handler can begin between them.
+// forgetProcessed deletes the consumer's processed messages, and returns their number. It fails unless the consumer is
+// paused or stopped, and waits until no transaction locks one of its messages. The check for transactions and the
+// deletion happen under one hold of the Memory's mutex, so that no handler can begin between them. progress, if set, is
+// called once with the result.
 func (o *memoryOperator) forgetProcessed(
 	ctx context.Context,
 	consumer string,

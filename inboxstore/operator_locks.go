@@ -13,9 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running
-// handler only if they must. They then lock the rows, and start again if the rows have changed.
-// In this file, tx runs the statements of inbox_cancel.sql.
+// Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running handler only if they
+// must. They then lock the rows, and start again if the rows have changed. In this file, tx runs the statements of
+// inbox_cancel.sql, and a [fact] is a row as it was read.
 
 // errRowsChanged means that a message's rows have changed between reading and locking them, so the decision must be
 // made again.
@@ -77,10 +77,10 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 	return s.lockAndRecheck(ctx, tx, c, c.queuedRows())
 }
 
-// The statement unclaim skips a locked row. A running handler holds that lock, but so does a subscriber that renews
-// or releases the lease. A renewal or release ends quickly, so the statement is retried with backoff, for about 300
-// ms in total. Waiting for the lock instead could deadlock with a release. SQLite has one writer at a time, and needs
-// no retry.
+// The statement unclaim skips a locked row. A running handler holds the row's lock, but so does a subscriber that
+// renews or releases the lease. A renewal or release ends quickly, so the statement is retried with backoff, for about
+// 300 ms in total. Waiting for the lock instead could deadlock with a release. SQLite has one writer at a time, and
+// needs no retry.
 const (
 	unclaimRetries = 6
 	unclaimBackoff = 5 * time.Millisecond
@@ -90,7 +90,8 @@ const (
 // message has changed since c was read, for example because the subscriber has released it.
 func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
-		// A lease's owner has ClaimedSuffix until the delivery starts, and the statement changes only such a row.
+		// A lease's owner has ClaimedSuffix until the delivery starts, and the statement changes only such a row. It
+		// makes the row pending, and undoes the attempt that the claim has counted.
 		unclaimed, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
 		if err != nil {
 			return false, err
@@ -119,6 +120,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 // The origin is the header in a row's metadata, which says under which IDs and keys the message is deduplicated.
 func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
 	for _, row := range rows {
+		// The statement locks the row only if the row still has the state that was read.
 		var metadata string
 		found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
 		if err != nil {
@@ -136,6 +138,7 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *mes
 		return err
 	}
 
+	// Only the rows are compared, so the consumer's renames are not needed.
 	current := reread.rowsOfConsumer(c.consumer, c.id, nil)
 	if !isSameRow(c.inboxRow, current.inboxRow) || !slices.EqualFunc(c.stored, current.stored, isSameRow) {
 		return errRowsChanged

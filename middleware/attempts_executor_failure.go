@@ -17,12 +17,12 @@ import (
 // resolveFailure has the writer decide and store the outcome, and applyDisposition then acks, nacks or holds the
 // delivery.
 //
-// These methods return the error of the delivery. nil acks it. errRetryDue and [pipeline.ErrNackBackoffElapsed] run the handler
-// again without a redelivery. Any other error leads to a nack.
+// These methods return the error of the delivery. nil acks it. errRetryDue and [pipeline.ErrNackBackoffElapsed] run the
+// handler again without a redelivery. Any other error leads to a nack.
 //
-// An advance count is the failure that CountBeforeStart records before the handler runs. The strategy chooses the ID
-// and key of the row that stores the message, which is called naming the row. To hold a delivery is to keep it unacked
-// during its backoff.
+// An advance count is the failure that CountBeforeStart records before the handler runs. e.strategy chooses the ID and
+// key of the row that stores the message, which is called naming the row. e.chooser replaces that strategy if a
+// middleware changes IDs or splits messages. To hold a delivery is to keep it unacked during its backoff.
 
 // newFailure returns the facts about a failed delivery that are known before any query.
 func (e *executor) newFailure(kind failureKind, cause error, hasAdvanceCount bool) failure {
@@ -41,7 +41,7 @@ func (e *executor) newFailure(kind failureKind, cause error, hasAdvanceCount boo
 	switch stored := e.record.Delivery.Stored; {
 	case stored == nil:
 		f.source = fromBroker
-	case stored.Key.Claim != nil:
+	case stored.Key.Claim != nil: // a row of the retry queue has no Claim in its key
 		f.source = fromAccept
 	default:
 		f.source = fromRetryQueue
@@ -50,17 +50,17 @@ func (e *executor) newFailure(kind failureKind, cause error, hasAdvanceCount boo
 	return f
 }
 
-// noAdvanceCount is an argument of [executor.newFailure].
+// noAdvanceCount tells [executor.newFailure] that the failure was not counted before the run.
 const noAdvanceCount = false
 
-// afterError returns the result of a delivery for which the following stages have returned cause. s is the delivery's
-// entry in [identity.ReuseDetector], which detects an ID that arrives with different payloads.
+// afterError returns the result of a delivery for which the following stages have returned cause. tracked is the
+// delivery's entry in [identity.ReuseDetector], which detects an ID that arrives with different payloads.
 func (e *executor) afterError(tracked identity.TrackedDelivery, cause error, hasAdvanceCount bool) error {
 	e.record.Delivery.SetOutcome(delivery.Failed, cause)
 
-	// Storing the message outdates the cached summary of the stored messages. [executor.finishDelivery] normally
-	// discards that summary after a failure, but a run that outlasts the delivery can overwrite the outcome that
-	// finishDelivery reads.
+	// Storing the message outdates the cached summary of the stored messages. [executor.finishDelivery] discards that
+	// summary if the delivery's outcome is a failure. A run that is still going after the delivery has failed can
+	// overwrite that outcome, so the summary is also discarded here.
 	defer e.summaries.Invalidate()
 
 	// If a middleware has split a stored message, the chooser may store the failure itself, in a separate row.
@@ -68,8 +68,8 @@ func (e *executor) afterError(tracked identity.TrackedDelivery, cause error, has
 		return err
 	}
 
-	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has
-	// sent one, and it is dead because it has no ID.
+	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has sent one, and that
+	// message becomes dead because it has no ID.
 	isEmpty := errors.Is(cause, inbox.ErrPhantom) && isSpurious(e.msg, e.record.Key)
 	if isEmpty && e.emptyMessages.CountAndCheckReal(message.SubscriberNameFromCtx(e.ctx)) {
 		f := e.newFailure(invalidMessage, invalidKeyError{inbox.ErrNoMessageID}, noAdvanceCount)
@@ -102,8 +102,9 @@ func (e *executor) afterError(tracked identity.TrackedDelivery, cause error, has
 	return nil
 }
 
-// afterTransient acts on a failure that does not count as an attempt. It asks the strategy for the message's row
-// only if the message must be stored, because a strategy may run the application's middlewares to name it.
+// afterTransient acts on a failure that does not count as an attempt. It reverts any advance count, and then acks,
+// nacks, holds or stores the message as [decide] chooses. It asks the strategy for the message's row only if the
+// message must be stored, because a strategy may run the application's middlewares to name it.
 func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
 	f.hasInvalidKey = key.Validate() != nil
@@ -156,6 +157,7 @@ func (e *executor) afterLostLease(f failure) error {
 	f.lostLeases = e.lostLeaseCounts.get(e.record.Key) + 1
 	e.lostLeaseCounts.set(e.record.Key, f.lostLeases)
 
+	// The first lost lease has no backoff, and is only nacked, without a write.
 	d := decide(e.policy, f)
 	if d.backoff > 0 {
 		res, err := e.writer.storeFailure(e.strategy.RecordForFailed(e.ctx), f)
@@ -205,8 +207,9 @@ func (e *executor) afterSwallowed(handlerErr error, hasAdvanceCount bool) error 
 	return err
 }
 
-// buryCrashed marks the message as dead without running it. The crash may have occurred in another process, so
-// it first reloads what other processes have found out about the consumer's middlewares.
+// buryCrashed marks a message as dead without running it, because its attempts have ended in crashes. A crash may have
+// occurred in another process, so buryCrashed first reloads what other processes have found out about the consumer's
+// middlewares.
 func (e *executor) buryCrashed(f failure, attempts int) error {
 	if err := e.chooser.reloadSplitMark(failureWriteTimeout); err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
@@ -335,8 +338,8 @@ func (e *executor) holdUntilRetry(res writtenFailure) error {
 	}
 
 	// An uncounted failure is the handler's nack, or a lost lease that [decideLostLease] does not record. Watermill
-	// cannot undo a nack, so ErrNackBackoffElapsed asks the outer stages to run a fresh copy of the message. HoldUntil passes the
-	// hold limit on to that run, because the broker's delivery stays unacked.
+	// cannot undo a nack, so ErrNackBackoffElapsed asks the outer stages to run a fresh copy of the message. HoldUntil
+	// passes the hold limit on to that run, because the broker's delivery stays unacked.
 	if !countsAsAttempt {
 		e.record.Delivery.HoldUntil = e.holder.holdLimit
 		return pipeline.ErrNackBackoffElapsed
@@ -355,6 +358,7 @@ func (e *executor) moveToRetryQueue(res writtenFailure) bool {
 	res.retryQueueFailed = false
 	res.advanceCount = 0 // the count is final, because the failure is already written
 
+	// postpone logs its error where necessary, and the caller goes on holding the delivery.
 	moved, err := e.writer.postpone(res.record, res.failure)
 	if err != nil {
 		return false

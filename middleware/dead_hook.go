@@ -77,7 +77,7 @@ func (h *timedHook) call(ctx context.Context, dead inbox.Dead) error {
 	}
 
 	// cancel is not deferred, because the hook's commit callbacks may still use limited after this function has
-	// returned.
+	// returned. It runs when ctx is canceled instead.
 	limited, cancel := context.WithDeadline(ctx, h.deadline)
 	context.AfterFunc(ctx, cancel)
 

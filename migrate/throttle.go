@@ -86,8 +86,9 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
 	}
 
-	// Take the migration lock. withPostgresLock locks only on PostgreSQL, and withMySQLLock only on MySQL. On SQLite,
-	// the caller retries after a lost race instead.
+	// Take the migration lock. Both helpers call their function on every database, but withPostgresLock locks only on
+	// PostgreSQL, and withMySQLLock only on MySQL. On SQLite, Throttle instead retries if a concurrent migration makes
+	// this one fail.
 	return withPostgresLock(ctx, db, d, func() error {
 		err := withMySQLLock(ctx, db, d, func(s querier) error { return createThrottleTables(ctx, s, d, script) })
 		if err != nil {

@@ -17,7 +17,8 @@ import (
 // This file wakes an idle forwarder when rows may have become due: after a commit in this process,
 // after a notification from another process, or when another forwarder has unblocked an ordering key.
 
-// watchedQueue is an inbox queue whose store watches the database on the forwarder's behalf.
+// watchedQueue is an inbox queue whose store watches the database on the forwarder's behalf. A notification is the
+// database's signal that another process has committed rows.
 type watchedQueue interface {
 	// Watch calls notified for each notification, and wake when the queue may have due rows for
 	// another reason, until stop is called. If polled is true, the store also polls for the queue, so
@@ -32,7 +33,8 @@ type watchedQueue interface {
 // searches all due times again, so the extra claim finds that row. It also covers the notifications that this
 // forwarder has left to other replicas.
 //
-// A claim that finds rows postpones the extra claim, because a busy queue can search all due times less often.
+// A claim that finds rows postpones the extra claim, because a busy queue can have a longer interval between its
+// searches of all due times.
 const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watchCommits makes the commits of other processes wake the forwarder, until stop is called. It sets r.standby, and
@@ -90,8 +92,8 @@ func (r *forwarderRun) subscribeToNotifications(ctx context.Context, notified fu
 	return backend.Of(store.UnitOfWork()).Notifier().Watch(uow.Detach(ctx), w)
 }
 
-// quickPollCount is the number of polls that follow a claim that found rows. Their interval doubles
-// from Poll/16.
+// quickPollCount is the number of polls with a shortened interval after a claim that found rows. The interval starts at
+// ForwarderConfig.Poll/16, and doubles with each poll.
 const quickPollCount = 4
 
 // pollInterval returns the time until the next poll, after idleClaims consecutive claims have found no rows.

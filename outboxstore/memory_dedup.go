@@ -15,7 +15,7 @@ import (
 
 // This file implements Append for Memory, and imitates a database's transactions. A new row enters the unique indexes
 // immediately, so that a concurrent duplicate waits for it. It stays invisible to claims until a hook runs at the end
-// of its transaction, which reveals or removes the row.
+// of its transaction, which reveals or removes the row. Each Append call registers [Memory.endAppend] as its hook.
 
 // AppendOwn inserts envelopes in a new transaction. See [Store.AppendOwn].
 func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
@@ -171,7 +171,7 @@ func (m *Memory) tryInsert(
 	}
 	row.envelope.Message.SetContext(context.Background())
 
-	// A message that is not scheduled is due now, or since its event occurred.
+	// A message that is not scheduled is due from the start of the call, or from OccurredAt if that is earlier.
 	if row.due.IsZero() {
 		row.due = call.startedAt
 		if at := e.OccurredAt; !at.IsZero() && at.Before(call.startedAt) {
@@ -186,8 +186,8 @@ func (m *Memory) tryInsert(
 	m.rows[seq] = row
 	call.rows = append(call.rows, row)
 
-	// Hide the row from claims until the hook of the transaction's first Append call has run. If that call has left
-	// m.firstAppends, its hook has already run, and would never reveal this row.
+	// Hide the row from claims until the hook of the transaction's first Append call has run. If m.firstAppends no
+	// longer holds that call, its hook has already run, and would never reveal this row.
 	if first := call.firstOfTx; first != nil && m.firstAppends[call.conn] == first {
 		row.awaitsFirstAppend = true
 		first.hiddenRows = append(first.hiddenRows, row)

@@ -12,7 +12,7 @@ import (
 )
 
 // This file implements claims and lease operations for Memory. It repeats the rules of the SQL statements in Go, and
-// shares their argument type, [wireLease].
+// shares their argument type, [wireLease]. The field Receipt of a lease is its lease token.
 
 // Claim leases the oldest due rows. See [Store.Claim].
 func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
@@ -24,7 +24,8 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		return nil, err
 	}
 
-	// The forwarder passes its internal arguments in ctx. filter selects its topics that are not paused.
+	// The forwarder passes its internal arguments in ctx. filter selects those of the forwarder's topics that are not
+	// paused.
 	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, m)
 	if err != nil {
@@ -147,7 +148,9 @@ func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]stor
 	return due
 }
 
-// isAvailable reports whether the row is due or its lease has expired, and no open transaction affects it.
+// isAvailable reports whether the row is due or its lease has expired, and no open transaction affects it. That
+// excludes a row that is being inserted or completed, a row whose transaction's commit hooks are still running, and a
+// row with an uncommitted Cancel or Reschedule.
 func (r *memoryRow) isAvailable(now time.Time) bool {
 	if r.openTx != nil || r.awaitsFirstAppend || r.amendmentLock != nil {
 		return false
@@ -219,8 +222,8 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 
 		row.lastError = l.Error
 
-		// Allowed is the number of rejections at which the row becomes dead. Below that, a row with Held set stays
-		// leased, and any other row becomes pending after l.Delay.
+		// l.Allowed is the number of rejections at which the row becomes dead. Below that, the row stays leased if
+		// l.Held is set, and otherwise becomes pending after l.Delay.
 		switch {
 		case row.rejections >= l.Allowed:
 			row.finish(Dead, now)
@@ -259,8 +262,8 @@ func (m *Memory) updateLeasedRows(
 	return len(changed), lostLeasesError(op, list, changed)
 }
 
-// endLease ends the row's lease. A positive l.Delay postpones the row's due time to now plus that
-// delay, but never makes it earlier. The row becomes pending.
+// endLease ends the row's lease. A positive l.Delay postpones the row's due time to now plus that delay, but never
+// makes it earlier. The row becomes pending. l.Delay is in microseconds.
 func (r *memoryRow) endLease(l wireLease, now time.Time) {
 	r.state = Pending
 	r.owner = ""

@@ -40,8 +40,8 @@ func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 }
 
 // reportSwallowed runs directly outside the application's middlewares, and reports those that drop the error of a
-// failed message, so that the message is acked without being processed. Under Config.Strict, it returns the error
-// again. For a failure that was not dropped, it calls warnOfOvertaking.
+// failed message, so that the message is acked without being processed. Under Config.Strict, it returns the dropped
+// error, so that the delivery fails. For a failure that was not dropped, it calls warnOfOvertaking.
 func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Read the context before next runs, because a middleware can replace it.
@@ -112,8 +112,9 @@ func (h *handler) warnOfOvertaking() {
 	}
 }
 
-// overtakesByDefault reports whether a default lets later messages overtake a failed message, although
-// the subscriber delivers one message at a time.
+// overtakesByDefault reports whether a default lets later messages overtake a failed message, although the subscriber
+// delivers one message at a time. The default is to ack the failed message and store it in the retry queue. An
+// application that has set Aside, Ordered or OrderingKey has made its own choice, and needs no warning.
 func (p *plan) overtakesByDefault() bool {
 	oneAtATime := p.transport.InFlight == 1 && !p.ordersByKey
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
@@ -125,7 +126,7 @@ func (p *plan) overtakesByDefault() bool {
 // handler's publisher with all decorators applied.
 //
 // It returns nil if there is none. It prefers any other decorator to Watermill's metrics decorator, because
-// Config.Strict does not reject that one.
+// Config.Strict accepts an unused metrics decorator, which must not hide one that Strict rejects.
 func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.Publisher) {
 	spec := h.plan.spec
 	layers := unwrap.Layers(decorated)
@@ -173,7 +174,8 @@ func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 }
 
 // setRequeuerMessageID sets MessageID for the handler of Watermill's Requeuer, which it recognizes by the name that the
-// Requeuer gives it.
+// Requeuer gives it when it adds the handler directly to Watermill's router. It keeps a MessageID that the application
+// has set.
 //
 // A message fails and goes to the poison topic, from which the Requeuer sends it back. If it fails again, the
 // Requeuer receives it a second time, with the same UUID. With the default ID, the inbox would skip it as a
@@ -198,7 +200,7 @@ func (s *handlerSpec) setRequeuerMessageID() {
 	}
 }
 
-// storesOutput reports whether the outbox receives messages that Watermill would publish.
+// storesOutput reports whether the outbox receives messages that Watermill would publish. A batch handler is excluded.
 func (h *handler) storesOutput() bool {
 	return h.plan.hasOutbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
 }
@@ -227,8 +229,8 @@ func (h *handler) reportOutputRisks(next message.HandlerFunc) message.HandlerFun
 			err = h.reportRisk(logRepublished, msg)
 		}
 
-		// The outbox keeps the order only of messages with an ordering key. That can matter if the input is
-		// ordered, or if one call returns several messages.
+		// The outbox keeps the order only of messages with an ordering key. That can matter if the input is ordered, or
+		// if one call returns several messages. Only the first message's key is checked.
 		const anyTopic = ""
 		hasOrder := receivesInOrder || len(produced) > 1
 		losesOrder := hasOrder && outboxstore.FromMessage(anyTopic, produced[0]).OrderingKey == ""

@@ -58,8 +58,8 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	var got int
 	err = tx.QueryRowContext(ctx, `SELECT 7`).Scan(&got)
 
-	// After a cancellation, the second query fails with any driver. The code below would take that error for proof of
-	// a safe driver.
+	// After a cancellation, the second query fails with any driver. The code below would mistake that error for proof
+	// of a safe driver.
 	if ended := ctx.Err(); ended != nil {
 		return false, ended
 	}

@@ -43,6 +43,6 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 	}
 
 	// Tx returns the innermost transaction of its context. If units of work on several databases are nested, that may
-	// not be the transaction of work, so withInnermostTx makes that of work the innermost.
+	// not be the transaction of work, so withInnermostTx first moves the transaction of work to that position.
 	return Tx[T](withInnermostTx(ctx, work.findTx(ctx)))
 }

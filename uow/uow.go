@@ -81,15 +81,16 @@ func (w *UnitOfWork) loadQueries() {
 	inbox, _ := w.dialect.Queries("inbox.sql")
 	w.isolationQuery = inbox["isolation"]
 
-	// With a schema in the names, search_path cannot select other tables.
+	// The table resolver protects the stores from a change of search_path. It is needed only if the configured table
+	// names have no schema.
 	if names := w.dialect.Names(); names.Schema == "" {
 		w.tables.schemasQuery = database["tables"]
 		w.tables.marksTableOf = marksTables(names)
 	}
 }
 
-// forDialect returns b as configured for the database. MySQL and PostgreSQL are reached over a network,
-// so their connections are watched in case they become half open.
+// forDialect returns b as configured for the database. MySQL and PostgreSQL are reached over a network, so their
+// connections are watched in case they become half open: the server is gone, but the socket reports no error.
 func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 	switch {
 	case isMySQL(d):
@@ -98,8 +99,8 @@ func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 		b = b.withWatchedPool(halfopen.Postgres)
 
 		// The cache of prepared statements needs a watched pool, on which it tests whether a connection pooler makes
-		// them unsafe. If New is called several times with one adapter, all calls share that cache, so only the first
-		// sets its pool.
+		// prepared statements unsafe. If New is called several times with one adapter, all calls share that cache, so
+		// only the first sets its pool.
 		if b.statements != nil {
 			b.statements.postgresPool.CompareAndSwap(nil, b.watchedPool)
 		}

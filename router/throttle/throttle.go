@@ -131,8 +131,8 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	settings.Batch = s.cfg.Workers
 	settings.BatchBytes = math.MaxInt64
 
-	// Package routertest runs one message at a time. It does not repeat an empty claim, so a search must not stop
-	// early and leave the remaining tenants to the next claim.
+	// Package routertest runs one message at a time. It does not repeat an empty claim, so a gate's search for tenants
+	// that can start a message must not stop early and leave the remaining tenants to the next claim.
 	searchBudget := defaultBudget
 	if testhook.In[testhook.Driver](ctx) != nil {
 		settings.Batch = 1
@@ -184,7 +184,7 @@ func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	return sorts, nil
 }
 
-// checkTables returns an error unless the throttle's tables exist, and this process can use them.
+// checkTables returns an error unless the throttle's tables and indexes exist, and this process can use the tables.
 func (s *subscriber) checkTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

@@ -4,8 +4,8 @@ import "context"
 
 type deliveredContextKey struct{}
 
-// WithDeliveredContext saves ctx, the context with which a subscriber delivered a message, as a value in the returned context. [DeliveredContext]
-// retrieves it from any derived context.
+// WithDeliveredContext saves ctx, the context with which a subscriber delivered a message, as a value in the returned
+// context. [DeliveredContext] retrieves it from any derived context.
 //
 // A Joiner, which runs the handler in the transaction of a watermill-sql subscriber, needs that context. The
 // subscriber ends its transaction when that context is canceled, and the handler must then stop using it. The
@@ -14,8 +14,8 @@ func WithDeliveredContext(ctx context.Context) context.Context {
 	return context.WithValue(ctx, deliveredContextKey{}, ctx)
 }
 
-// DeliveredContext returns the context with which the subscriber delivered the message, as saved by [WithDeliveredContext], or
-// context.Background if none was saved.
+// DeliveredContext returns the context with which the subscriber delivered the message, as saved by
+// [WithDeliveredContext], or context.Background if none was saved.
 func DeliveredContext(ctx context.Context) context.Context {
 	if delivered, ok := ctx.Value(deliveredContextKey{}).(context.Context); ok {
 		return delivered
@@ -23,8 +23,8 @@ func DeliveredContext(ctx context.Context) context.Context {
 	return context.Background()
 }
 
-// WithValuesOf returns a context that takes its cancellation and deadline from the first argument, and its values from
-// the second. For example, each message of a batch keeps its own values, but is canceled with the batch.
+// WithValuesOf returns a context that has the cancellation and deadline of ctx, but the values of the second argument.
+// For example, each message of a batch keeps its own values, but is canceled with the batch.
 func WithValuesOf(ctx, values context.Context) context.Context {
 	return valuesContext{Context: ctx, values: values}
 }

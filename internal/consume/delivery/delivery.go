@@ -25,13 +25,13 @@ type Delivery struct {
 	Original Snapshot
 	// Message points to the message with which the delivery began. It is not a copy.
 	Message *message.Message
-	// LastRecordedFailure holds the last failure that the inbox store has added to the message's history. The store compares it
-	// with a new failure, so that it does not add the same entry twice.
+	// LastRecordedFailure holds the last failure that the inbox store has added to the message's history. The store
+	// compares it with a new failure, so that it does not add the same entry twice.
 	LastRecordedFailure atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
-	// DeadlineShortened is set if the message has used part of its ack deadline to wait, during a pause or between two runs. A
-	// handler that then misses the deadline spends no attempt, because it did not have the whole time.
+	// DeadlineShortened is set if the message has used part of its ack deadline to wait, during a pause or between two
+	// runs. A handler that then misses the deadline spends no attempt, because it did not have the whole time.
 	DeadlineShortened atomic.Bool
 	// FailureLogged is set once a failure of the handler has been logged. Package router then marks the returned error
 	// as logged, so that it does not appear again in Watermill's log line.
@@ -39,8 +39,8 @@ type Delivery struct {
 	// HoldUntil is the time until which the message may stay unacked. After a handler's nack, middleware.Attempts runs
 	// again for the same unacked message, and reads HoldUntil so that the limit does not start over.
 	HoldUntil time.Time
-	// ReuseReporter is set once the delivery has reached middleware.Attempts. throttle.Intake passes it to the inbox store,
-	// which reports a message ID that has arrived with two payloads.
+	// ReuseReporter is set once the delivery has reached middleware.Attempts. throttle.Intake passes it to the inbox
+	// store, which reports a message ID that has arrived with two payloads.
 	ReuseReporter ReuseReporter
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
 	// Outer stages use it for writes that must commit together with the inbox row. A stage that sets it must also call,
@@ -61,7 +61,7 @@ type Delivery struct {
 	decoratorReadTransport atomic.Bool // a decorator has read a context value of the transport
 
 	bindHandlerOnce sync.Once   // sets handler
-	handlerName     string      // Watermill's name of the handler; see Of
+	handlerName     string      // Watermill's name of the handler; see OfMessage
 	parentCache     parentCache // saves lookups in the parent context
 	effects         Effects     // of the handler's latest run
 
@@ -69,7 +69,7 @@ type Delivery struct {
 	hasPipeline    bool      // a pipeline has adopted the delivery
 	entry          Entry     // the identity before the application's middlewares
 	confirmedKey   inbox.Key // as confirmed after the application's middlewares
-	partIDs        []string  // see Parts
+	partIDs        []string  // see PartIDs
 	firstPartID    *string   // see ClaimFirstPart
 	result         Result
 	doubt          Doubt           // see Doubt
@@ -107,7 +107,8 @@ type Pipeline struct {
 	// running the handler if its stored copy is the first of its ordering key; see [BehindOptions.AckIfStoredFirst].
 	AckIfStoredFirst bool
 
-	// SkipsStored is set if the router delivers no stored messages to the handler, as with EnableAccepted off.
+	// SkipsStored is set if the router delivers no stored messages to the handler, as with EnableAccepted off. The
+	// store then counts a failed redelivery of a message whose stored retry is due, because that retry may never run.
 	SkipsStored bool
 
 	// CancelsAtDeadline is set if the subscriber signals an overdue ack by canceling the message's
@@ -115,8 +116,8 @@ type Pipeline struct {
 	CancelsAtDeadline bool
 	// AckDeadline is the time after which the broker's subscriber cancels the delivery, or 0 if it does not.
 	AckDeadline time.Duration
-	// Discards, if set, reports whether a nack after the given error would discard a message that the
-	// broker should redeliver.
+	// NackDiscards, if set, reports whether a nack after the given error would discard a message that the broker should
+	// redeliver.
 	NackDiscards func(error) bool
 }
 
@@ -131,18 +132,19 @@ type Route struct {
 	// Position is the message's sequence number in its subscription. It is used to restore the
 	// order, because Watermill handles each message in a separate goroutine.
 	Position uint64
-	// KnownFromProducer is set if the message is known to come from a producer. If Sent is false, an empty
-	// message is assumed to be spurious, like those that a closing AMQP channel yields.
+	// KnownFromProducer is set if the message is known to come from a producer. Otherwise an empty message is assumed
+	// to be spurious, like those that a closing AMQP channel yields.
 	KnownFromProducer bool
-	// FromInbox is set if the message comes from the inbox table rather than from a broker.
+	// FromInbox is set if the message comes from the inbox table rather than from a broker. No ack deadline and no
+	// subscriber's transaction then apply to it.
 	FromInbox bool
 	// Probe is set if the message passes the application's middlewares only to reveal its final ID and key. It must not
 	// reach the handler.
 	Probe *Probe
 }
 
-// ForConsumer returns the route of a new delivery to consumer. It clears Probe, which would otherwise keep the new delivery
-// from its handler.
+// ForConsumer returns the route of a new delivery to consumer. It clears Probe, which would otherwise keep the new
+// delivery from its handler.
 func (r Route) ForConsumer(consumer string) Route {
 	r.Consumer = consumer
 	r.Probe = nil
@@ -166,8 +168,8 @@ func FromContext(ctx context.Context) *Delivery {
 // OfMessage returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context an in-process
 // broker can pass on with a message.
 //
-// A delivery that the inbox subscriber has created does not know its handler yet. The first call of Of or [StoredOf]
-// binds it to the handler that the context of msg names.
+// A delivery that the inbox subscriber has created does not know its handler yet. The first call of OfMessage or
+// [StoredOf] binds it to the handler that the context of msg names.
 func OfMessage(msg *message.Message) *Delivery {
 	if d := FromContext(msg.Context()); d != nil && d.bindAndMatchHandler(msg) {
 		return d
@@ -251,9 +253,9 @@ func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	return true
 }
 
-// rowIncludesDecorators reports whether the stored message already includes the changes of Watermill's
-// subscriber decorators. The decorators run again when the inbox delivers it, so the caller must
-// undo those repeated changes.
+// rowIncludesDecorators reports whether the stored message already includes the changes of Watermill's subscriber
+// decorators. That is the case for a broker's message that was copied after the decorators had run. The decorators run
+// again when the inbox delivers the message, so the caller must undo those repeated changes.
 func (d *Delivery) rowIncludesDecorators() bool {
 	return d.Stored != nil && d.Stored.Broker && !d.Stored.Undecorated
 }

@@ -11,14 +11,15 @@ import (
 // reveals that final identity. Unless Err is set, the middlewares see a success, because an error would make them retry
 // the message or send it to a poison queue.
 type Probe struct {
-	// RealDelivery is the real delivery, for which the probe runs.
+	// RealDelivery is the delivery for which the probe runs.
 	RealDelivery *Delivery
 	// Identify receives each message that the application's middlewares pass on, in place of the inner stages.
 	Identify func(*message.Message)
-	// Err is returned to the application's middlewares after Identify.
+	// Err is returned to the application's middlewares after Identify. A probe that repeats a failure sets it, so that
+	// they see the same result again.
 	Err error
-	// MiddlewaresSucceeded is set if the application's middlewares have returned without an error or a nack. Otherwise they may have
-	// stopped early, so the probe may not have seen the final identity.
+	// MiddlewaresSucceeded is set if the application's middlewares have returned without an error or a nack. Otherwise
+	// they may have stopped early, so the probe may not have seen the final identity.
 	MiddlewaresSucceeded bool
 }
 
@@ -38,8 +39,8 @@ func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func
 	}
 	d.mu.Unlock()
 
-	// [OfMessage] finds a delivery only for the handler to which it is bound, so the probe gets the handler of d. If d has
-	// none yet, this also binds d to the handler of ctx.
+	// [OfMessage] finds a delivery only for the handler to which it is bound, so the probe gets the handler of d. If d
+	// has none yet, this also binds d to the handler of ctx.
 	handler := d.bindHandler(message.HandlerNameFromCtx(ctx))
 	probe.bindHandler(handler)
 	probe.Probe = &Probe{RealDelivery: d, Identify: identify}

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// BrokerInfo holds the facts that a subscriber of this library knows about one message from its broker. It travels in the
-// message's context, because the application can wrap that subscriber. It is unrelated to the lease token, which the
-// stores also call a receipt.
+// BrokerInfo holds the facts that a subscriber of this library knows about one message from its broker. It travels in
+// the message's context, because the application can wrap that subscriber.
 type BrokerInfo struct {
 	// Unreadable is set if the marshaler could not decode the message.
 	Unreadable *Unreadable
-	// NearDeliveryLimit asks the router to store the message and ack it without running the handler, because the message is close
-	// to the broker's delivery limit; see transport.Rescue.
+	// NearDeliveryLimit asks the router to store the message and ack it without running the handler, because the
+	// message is close to the broker's delivery limit; see transport.Rescue.
 	NearDeliveryLimit bool
-	// IsOrderedByKey is set if the subscriber has ordered the message by OrderingKey.
+	// IsOrderedByKey is set if the subscriber has ordered the message by OrderingKey. The router then warns if it later
+	// computes another ordering key for the message.
 	IsOrderedByKey bool
 	OrderingKey    string
-	// RequeueRequested is shared with the subscriber, and may be nil. Setting it before a nack makes the subscriber requeue
-	// the message.
+	// RequeueRequested is shared with the subscriber, and may be nil. Setting it before a nack makes the subscriber
+	// requeue the message.
 	RequeueRequested *atomic.Bool
-	// MayHaveBeenAcked is set if the message may have been acked before, and the broker cannot tell. The stages then ack it
-	// without running the handler if the inbox already stores it; see [Pipeline.AckIfStoredUnchanged].
+	// MayHaveBeenAcked is set if the message may have been acked before, and the broker cannot tell. The stages then
+	// ack it without running the handler if the inbox already stores it; see [Pipeline.AckIfStoredUnchanged].
 	MayHaveBeenAcked bool
 	// ArrivedAt is when the message reached a subscriber that keeps a backlog in memory; see [Summaries].
 	ArrivedAt time.Time
@@ -49,14 +49,14 @@ type Slot interface {
 
 type receiptKey struct{}
 
-// BrokerInfoContext is a message context that carries a Receipt. A subscriber can make it a field of its own
-// state for the delivery, which saves an allocation. It must not change once it is in use.
+// BrokerInfoContext is a message context that carries a BrokerInfo. A subscriber can make it a field of its own state
+// for the delivery, which saves an allocation. It must not change once it is in use.
 type BrokerInfoContext struct {
 	context.Context
 	Info BrokerInfo
 }
 
-// Value returns the receipt for [BrokerInfoIn], and otherwise the parent's values.
+// Value returns the BrokerInfo for [BrokerInfoIn], and otherwise the parent's values.
 func (c *BrokerInfoContext) Value(key any) any {
 	if key == (receiptKey{}) {
 		return &c.Info
@@ -69,7 +69,7 @@ func WithBrokerInfo(ctx context.Context, r BrokerInfo) context.Context {
 	return &BrokerInfoContext{Context: ctx, Info: r}
 }
 
-// BrokerInfoIn returns the receipt of ctx, or the zero Receipt.
+// BrokerInfoIn returns the BrokerInfo of ctx, or the zero value.
 func BrokerInfoIn(ctx context.Context) BrokerInfo {
 	if r, ok := ctx.Value(receiptKey{}).(*BrokerInfo); ok {
 		return *r

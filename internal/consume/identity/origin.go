@@ -24,7 +24,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	resolver := r.resolver
 	consumer := r.Key.Consumer
 
-	// The store uses IDs to decide whether a row with the same ID may hold a different message; see [Compare].
+	// The store uses IDStability to decide whether a row with the same ID may hold a different message; see [Compare].
 	r.Details.IDStability = r.idStability()
 
 	// A message from the inbox already has its origin. Only KeyFromMessage can be outdated, because the process that
@@ -46,7 +46,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	// offset, so the partition's next consumer can receive the stored message again.
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 
-	// Compute the key as a retry would, without the subscriber's values. A part that differs depends on them.
+	// Compute the key as a retry would, without the subscriber's values. A part that differs from entryKey depends on
+	// those values. A part whose function panics stays empty, and is compared like any other result.
 	entryKey := d.Entry().Key
 	asRetry := inbox.Key{MessageID: r.BeforeMiddlewares.UUID}
 	if !resolver.OnlyUUID {
@@ -56,8 +57,10 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	r.Details.TransportID = asRetry.MessageID != entryKey.MessageID && ValidID(entryKey.MessageID)
 	r.Details.TransportTenant = asRetry.Tenant != entryKey.Tenant
 	r.Details.TransportKey = asRetry.IdempotencyKey != entryKey.IdempotencyKey
-	// The subscriber decorators run again on a retry. Decorated keeps the message from being lost if they then drop
-	// their own output. AddedMetadata lets the retry restore the entries that they cannot add again.
+
+	// The subscriber decorators run again on a retry, and may drop a message that they have already changed. With
+	// Decorated, such a message becomes dead instead of being lost. AddedMetadata lets the retry restore the entries
+	// that the decorators cannot add again.
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
 	r.Details.AddedMetadata = d.TransportMetadata(r.BeforeMiddlewares.Metadata)
 
@@ -66,7 +69,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		// key function also applies to stored messages.
 		fromOriginal, _ := resolver.estimateKey(consumer, d.Original.Message(d.WithoutTransport(d)))
 		r.Details.RecomputeKey = fromOriginal.IdempotencyKey == r.Key.IdempotencyKey && fromOriginal.Tenant == r.Key.Tenant
-		// An unconfirmed key is still reliable if no middleware affects it. Canceling the message then covers that key.
+		// An unconfirmed key is still reliable if no middleware affects it. Canceling the message then also makes the
+		// inbox skip other messages with that key.
 		r.Details.KeyFromMessage = r.IsProvisional() && !r.KeyNeedsMiddlewares(ctx)
 	}
 
@@ -86,7 +90,8 @@ func (r *Record) idStability() delivery.IDStability {
 }
 
 // IsProvisional reports whether the identity of r was computed before the application's middlewares, which may still
-// change it. A confirmed key, a Distinction or an InnerID each replace that first identity.
+// change it. That first identity is replaced by a confirmed key, by a DigestSource, from which the row's ID is derived,
+// or by an InnerID, the ID after the middlewares.
 func (r Record) IsProvisional() bool {
 	return !r.Details.KeyConfirmed && r.DigestSource == "" && r.Details.InnerID == ""
 }

@@ -12,11 +12,12 @@ import (
 
 // This file detects and stores a message that reuses the ID of a message with another payload. That is usually a
 // producer's bug, and the inbox would silently skip the second message as a duplicate. An inbox row does not hold the
-// payload, so the detection compares recent deliveries in memory.
+// payload, so the detection compares recent deliveries in memory. It compares their content: the tenant and idempotency
+// key if there is such a key, and otherwise the payload.
 //
-// middleware.Attempts calls [ReuseDetector.BeginDelivery] and [ReuseDetector.EndDelivery] around each delivery. For a skipped duplicate, it
-// then asks [ReuseDetector.MayDiffer] and [ReuseDetector.AwaitAndCompare]. A message that must be kept goes to a "reused-" row; see
-// reused_id.go.
+// middleware.Attempts calls [ReuseDetector.BeginDelivery] and [ReuseDetector.EndDelivery] around each delivery. For a
+// skipped duplicate, it then asks [ReuseDetector.MayDiffer] and [ReuseDetector.AwaitAndCompare]. A message that must be
+// kept goes to a "reused-" row; see reused_id.go.
 
 // slotCount is the number of slots in [ReuseDetector], at 24 bytes each.
 const slotCount = 4096
@@ -27,7 +28,7 @@ var hashSeed = maphash.MakeSeed()
 // and an ID replaces any other ID that hashes to its slot. The zero value is ready to use.
 type ReuseDetector struct {
 	mu            sync.Mutex
-	deliveryEnded sync.Cond // broadcast by Leave
+	deliveryEnded sync.Cond // broadcast by EndDelivery
 	slots         []idSlot  // allocated on first use
 
 	arrivals uint64 // the number of deliveries so far, which orders them
@@ -43,22 +44,22 @@ type resolveWaiter struct {
 type idSlot struct {
 	idHash          uint64
 	contentHash     uint64 // of the handled delivery, or else of the first
-	running         int32  // the deliveries between Arrive and Leave
+	running         int32  // the deliveries between BeginDelivery and EndDelivery
 	hasMixedContent bool   // the ID has arrived with different contents
 	handled         bool   // this process has handled a delivery of the ID
 }
 
-// A Sighting identifies a delivery in [ReuseDetector]. arrival is its position in Payloads.arrivals.
-// The zero value stands for a delivery that is not tracked.
+// A TrackedDelivery identifies a delivery in [ReuseDetector]. arrival is the value of ReuseDetector.arrivals when it
+// began. The zero value stands for a delivery that is not tracked.
 type TrackedDelivery struct {
 	idHash, contentHash, arrival uint64
-	// MayHaveOtherPayloadStored is set if the ID has arrived with several payloads, and this process has handled none. A failed message
-	// with another payload may then be stored under the ID, so the caller looks for one.
+	// MayHaveOtherPayloadStored is set if the ID has arrived with several payloads, and this process has handled none.
+	// A failed message with another payload may then be stored under the ID, so the caller looks for one.
 	MayHaveOtherPayloadStored bool
 }
 
-// BeginDelivery records a delivery before its handler runs, because a concurrent duplicate can finish before
-// the handled delivery does. The caller must call Leave.
+// BeginDelivery records a delivery before its handler runs, because a concurrent duplicate can finish before the
+// handled delivery does. The caller must call EndDelivery.
 func (p *ReuseDetector) BeginDelivery(d *delivery.Delivery) TrackedDelivery {
 	s, canCompare := sightingOf(d)
 	if !canCompare {
@@ -124,8 +125,8 @@ func sightingOf(d *delivery.Delivery) (s TrackedDelivery, canCompare bool) {
 	return s, true
 }
 
-// EndDelivery records the outcome of a delivery. It reports whether the ID has arrived with different payloads. It also wakes
-// the calls of Resolve that wait for this delivery.
+// EndDelivery records the outcome of a delivery. It reports whether the ID has arrived with different payloads. It also
+// wakes the calls of AwaitAndCompare that wait for this delivery.
 func (p *ReuseDetector) EndDelivery(s TrackedDelivery, d *delivery.Delivery) (mixed bool) {
 	if s == (TrackedDelivery{}) {
 		return false
@@ -155,9 +156,9 @@ func (p *ReuseDetector) EndDelivery(s TrackedDelivery, d *delivery.Delivery) (mi
 	return mixed
 }
 
-// MayDiffer reports whether a delivery may have another payload than the handled delivery with its ID. Unlike Resolve, it
-// does not wait. It returns false if a middleware has changed the key, because the slot describes the key with which
-// the delivery arrived.
+// MayDiffer reports whether a delivery may have another payload than the handled delivery with its ID. Unlike
+// AwaitAndCompare, it does not wait. It returns false if a middleware has changed the key, because the slot describes
+// the key with which the delivery arrived.
 func (p *ReuseDetector) MayDiffer(s TrackedDelivery, d *delivery.Delivery) bool {
 	if s == (TrackedDelivery{}) || !keyIsUnchanged(d) {
 		return false
@@ -174,15 +175,15 @@ func (p *ReuseDetector) MayDiffer(s TrackedDelivery, d *delivery.Delivery) bool 
 	return !slot.handled || slot.contentHash != s.contentHash
 }
 
-// AwaitAndCompare decides about a duplicate for which Differs has returned true. It waits for the concurrent deliveries of the
-// ID, because one of them may have committed without having called Leave yet. Call Leave for s first, or Resolve can
-// wait for its own delivery.
+// AwaitAndCompare decides about a duplicate for which MayDiffer has returned true. It waits for the concurrent
+// deliveries of the ID, because one of them may have committed without having called EndDelivery yet. Call EndDelivery
+// for s first, or AwaitAndCompare can wait for its own delivery.
 //
 // If certain is true, this process has handled the ID, and differs says whether it did so with another payload than
 // that of s. Otherwise any payload may be the handled one, and differs means nothing.
 func (p *ReuseDetector) AwaitAndCompare(s TrackedDelivery) (differs, certain bool) {
 	if s == (TrackedDelivery{}) {
-		return true, false
+		return true, false // an untracked delivery cannot be compared, so the result is not certain
 	}
 
 	p.mu.Lock()
@@ -264,8 +265,8 @@ func (r Record) AsReusedRow() Record {
 	return r.withReusedID(key)
 }
 
-// AsSupersededRow is like Reused, but returns the record for failed, a stored message whose ID the delivery of r has marked
-// as processed. Storing the record also deletes the old row of failed; see [delivery.Details.MovedFrom].
+// AsSupersededRow is like AsReusedRow, but returns the record for failed, a stored message whose ID the delivery of r
+// has marked as processed. Storing the record also deletes the old row of failed; see [delivery.Details.MovedFrom].
 func (r Record) AsSupersededRow(failed Copy) Record {
 	msg := failed.Message
 	original := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}

@@ -51,7 +51,7 @@ const maxUnpublishable = 10_000
 //
 // The zero value is ready for a handler without a publisher.
 type Unpublishable struct {
-	watchesPublisher bool // Watch was called, so the handler has a publisher that may work
+	watchesPublisher bool // WrapPublisher was called, so the handler has a publisher that may work
 
 	// awaitingPublish maps the first message that a handler has returned to its *delivery.Delivery, until Watermill
 	// publishes that message.
@@ -125,8 +125,8 @@ func (u *Unpublishable) trackOutput(next message.HandlerFunc) message.HandlerFun
 			return nil, errCommittedWithoutPublisher
 		}
 
-		// Only Publish deletes the entry. Watermill panics on a nil message before it calls Publish, so the entry would
-		// stay indefinitely.
+		// Only Publish deletes the entry. Watermill panics on a nil message before it calls Publish, so an entry for
+		// such output would stay indefinitely.
 		if !slices.Contains(produced, nil) {
 			u.awaitingPublish.Store(produced[0], d)
 		}
@@ -146,10 +146,11 @@ func (u *Unpublishable) rejectCommitted(next message.HandlerFunc) message.Handle
 	}
 }
 
-// WrapPublisher returns the publisher that Watermill must use for the handler, and makes [Unpublishable.trackOutput] leave the
-// decision to it. The argument own is the publisher that the application has passed, and decorated is that publisher
-// inside its decorators. Only a call shows whether a decorator or a nil pointer can publish, so the result observes
-// each call. Call Watch before the first message, because it writes to u without a lock.
+// WrapPublisher returns the publisher that Watermill must use for the handler, and makes [Unpublishable.trackOutput]
+// let returned messages through to that publisher. The argument own is the publisher that the application has passed,
+// and decorated is that publisher inside its decorators. Only a call shows whether a decorator or a nil pointer can
+// publish, so the result observes each call. Call WrapPublisher before the first message, because it writes to u
+// without a lock.
 func (u *Unpublishable) WrapPublisher(decorated, own message.Publisher) message.Publisher {
 	u.watchesPublisher = true
 

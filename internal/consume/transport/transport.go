@@ -32,11 +32,11 @@ type Traits struct {
 
 	// OrderingReason says where Ordering comes from, in words for the application's developer.
 	OrderingReason string
-	// KnownOnlyByName is set if the subscriber was recognized only by a name, such as the result of a wrapper's String method.
-	// Its private settings cannot be read then.
+	// KnownOnlyByName is set if the subscriber was recognized only by a name, such as the result of a wrapper's String
+	// method. Its private settings cannot be read then.
 	KnownOnlyByName bool
-	// WrapsUnordered is set if a wrapper contains an unordered subscriber, and only a stated ordering or a name shows
-	// that the subscriber is unordered. Ordering is then Unknown, because the wrapper may add an order.
+	// WrapsUnordered is set if the subscriber inside a wrapper is unordered according to its name or its stated
+	// ordering, and nothing else shows that. Ordering is then Unknown, because the wrapper may add an order.
 	WrapsUnordered bool
 	// MayOrder is set if the subscriber is not known to deliver in order but might, as with an SQS
 	// FIFO queue or an unrecognized subscriber.
@@ -48,8 +48,8 @@ type Traits struct {
 	// CancelsAtDeadline is set if the subscriber cancels a message's context when its ack is
 	// overdue, although that context has no deadline.
 	CancelsAtDeadline bool
-	// CancelsAfter is the time after which such a subscriber cancels the context, according to its own settings. It is
-	// set only if AckDeadline is stated, because the two can then differ.
+	// CancelsAfter is the time after which a subscriber with CancelsAtDeadline cancels the context, according to its
+	// own settings. It is set only if AckDeadline is stated, because the two can then differ.
 	CancelsAfter time.Duration
 	// Partitioned is set if the subscriber has one message in flight per partition.
 	Partitioned bool
@@ -59,7 +59,8 @@ type Traits struct {
 	StatesOwnProperties bool
 	// OrdersMessageGroups is set if the broker keeps the order of each message group across concurrent deliveries.
 	OrdersMessageGroups bool
-	// NeedsSingleSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.
+	// NeedsSingleSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens
+	// only one.
 	NeedsSingleSubscription bool
 	// IsSingleSequence is set if a topic is known to be a single sequence, without partitions or message groups.
 	IsSingleSequence bool
@@ -80,8 +81,9 @@ type Traits struct {
 	WrapsSQL, MayWrapSQL bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
-	// LacksForeignContextValues is set for an unwrapped subscriber of this library or of watermill-amqp. Neither watermill-sql nor
-	// watermill-kafka has created its contexts, so the router need not search them in each delivery.
+	// LacksForeignContextValues is set for an unwrapped subscriber of this library or of watermill-amqp. Its messages'
+	// contexts hold no transaction of watermill-sql and no values of watermill-kafka, so the router need not search for
+	// those in each delivery.
 	LacksForeignContextValues bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool
@@ -92,7 +94,7 @@ type Traits struct {
 	// application's wrapper. The wrapper might not use that subscriber, so the router does not rely
 	// on the broker's dead-lettering in that case.
 	DeadLetters, WrapsDeadLetters bool
-	// NackMayLoseMessage is set if a nack may lose the message.
+	// NackMayLoseMessage is set if the broker may discard a nacked message instead of redelivering it.
 	NackMayLoseMessage bool
 	// EmptyMessagesAreReal is set if empty messages from the subscriber are known to be real. It is false for
 	// watermill-amqp, which emits spurious ones while its channel closes. See [EmptyCounter].
@@ -111,8 +113,8 @@ type Traits struct {
 	AwaitReconnect func(timeout time.Duration)
 	// TransientQueue is set if a watermill-amqp subscriber declares a queue that is not durable.
 	TransientQueue bool
-	// HasCompetingConsumers is set if the queue of a watermill-amqp subscriber has no single active consumer, so that several
-	// subscriptions can receive its messages concurrently.
+	// HasCompetingConsumers is set if the queue of a watermill-amqp subscriber has no single active consumer, so that
+	// several subscriptions can receive its messages concurrently.
 	HasCompetingConsumers bool
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Risk

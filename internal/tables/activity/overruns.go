@@ -52,9 +52,9 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 	return &Overruns{feature: optional.New(work, "overruns.sql")}
 }
 
-// ReportUntilCanceled stores o and renews its row every writeInterval, with the current running time. It blocks until ctx is
-// canceled, and then deletes the row. After a crash, the row expires like a heartbeat. The first write also deletes
-// some of the expired rows that crashed processes have left.
+// ReportUntilCanceled stores o and renews its row every writeInterval. It blocks until ctx is canceled, and then
+// deletes the row. After a crash, the row expires like a heartbeat. The row's first write also deletes some of the
+// expired rows that crashed processes have left.
 func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
 	id := rand.Text() // identifies this delivery, because a message can run in several processes
 	began := time.Now().Add(-o.Running)
@@ -94,8 +94,9 @@ func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger wa
 	}
 }
 
-// Write inserts the overrun id, or updates the time at which it was last seen. If prune is true, it also deletes up to
-// pruneChunk rows that have not been renewed within Expiry. It skips rows that another transaction has locked.
+// Write inserts a row for o under the given id. If that row exists, Write updates only the time at which it was last
+// seen. If prune is true, it also deletes up to pruneChunk rows that have not been renewed within HeartbeatExpiry. It
+// skips rows that another transaction has locked.
 func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) error {
 	return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if _, err := tx.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
@@ -122,7 +123,7 @@ func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) 
 }
 
 // Read returns the routers' heartbeats with their reports, latest first, and the overruns that were renewed within
-// Expiry, longest first. A message that runs in several processes appears once.
+// HeartbeatExpiry, longest first. A message that runs in several processes appears once.
 func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns []Overrun, err error) {
 	// One statement reads both tables, which saves the console a round trip. Each row is either a heartbeat
 	// or an overrun. The overrun's columns come last, and its consumer is empty in a heartbeat's row.

@@ -82,7 +82,7 @@ func (l Loop) enabled() bool { return l.Enabled == nil || l.Enabled() }
 // purgeChunks calls Purge until it fails or deletes less than a chunk, or until ctx is canceled. It adds the deleted
 // rows to the counter l.Purged. It does nothing if the purge is disabled.
 func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error {
-	// purgeChunk leaves its error in err, because the pace passes on only whether another chunk follows.
+	// purgeChunk leaves its error in err, because Pacer.Do returns only whether another chunk follows.
 	var err error
 	purgeChunk := func() (more bool) {
 		ctx, done := timeout.Start(ctx)
@@ -108,16 +108,15 @@ func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error 
 	return err
 }
 
-// A Pace leaves half of the time to other writers on a database that may have a single writer, as
-// SQLite has. On PostgreSQL and MySQL, a purge locks only the rows that it deletes, and its chunks
-// run without a delay.
+// A Pacer leaves half of the time to other writers on a database that may have a single writer, as SQLite has. On
+// PostgreSQL and MySQL, a purge locks only the rows that it deletes, and its chunks run without a delay.
 type Pacer struct {
 	unlimited bool       // chunks run without a delay
 	chunkMu   sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
 }
 
-// NewPacer returns the pace for the database of work. The pace is limited unless the dialect is known to allow
-// concurrent writers, so it is also limited for a custom dialect and for an invalid unit of work.
+// NewPacer returns the Pacer for the database of work. It delays chunks unless the dialect is known to allow concurrent
+// writers, so it also delays them for a custom dialect and for an invalid unit of work.
 func NewPacer(work *uow.UnitOfWork) *Pacer {
 	if work.Validate() != nil {
 		return &Pacer{}
@@ -129,7 +128,7 @@ func NewPacer(work *uow.UnitOfWork) *Pacer {
 
 // Do calls chunk and returns its result, which reports whether another chunk follows.
 //
-// If the pace is limited and another chunk follows, Do first sleeps for as long as the chunk took.
+// If p delays chunks and another chunk follows, Do sleeps for as long as the chunk took before it returns.
 func (p *Pacer) Do(ctx context.Context, chunk func() (more bool)) bool {
 	if p.unlimited {
 		return chunk()

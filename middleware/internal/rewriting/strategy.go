@@ -14,7 +14,7 @@ import (
 
 // A probe runs the application's middlewares without the handler, to learn the ID that they give a message. A part is
 // one of several messages that a middleware passes on for a single delivery. The inner ID is the ID after the
-// middlewares. A record with a Distinction gets a row ID with a digest, which keeps it apart from other messages that
+// middlewares. A record with a DigestSource gets a row ID with a digest, which keeps it apart from other messages that
 // have its ID.
 
 // Strategy is the [identity.Strategy] that finds the identity of a message with probes.
@@ -23,7 +23,7 @@ type Strategy struct {
 	// next runs the application's middlewares, and keeps a probe from the handler. It is nil outside a pipeline.
 	next               message.HandlerFunc
 	lastProbe          *delivery.Probe // nil if no probe has run
-	probedAfterIDTaken bool            // Taken has tried to probe
+	probedAfterIDTaken bool            // RecordAfterIDTaken has tried to probe
 }
 
 // NewStrategy returns the strategy for the delivery of w. If next is nil, the strategy does not probe.
@@ -31,8 +31,8 @@ func NewStrategy(w *Watcher, next message.HandlerFunc) *Strategy {
 	return &Strategy{watcher: w, next: next}
 }
 
-// RecordForWaiting implements [identity.Strategy]. It returns the record of a message that is stored before its handler has run,
-// for example during a pause.
+// RecordForWaiting implements [identity.Strategy]. It returns the record of a message that is stored before its handler
+// has run, for example during a pause.
 //
 // It probes if the middlewares have changed an ID or split a message, or if the idempotency key may depend on them.
 // That last case is assumed until a message has passed the middlewares with its ID unchanged in this process.
@@ -46,11 +46,13 @@ func (s *Strategy) RecordForWaiting(ctx context.Context) identity.Record {
 	return r
 }
 
-// RecordForPaused implements [identity.Strategy]. It reports a duplicate only after a probe has confirmed the message's ID.
+// RecordForPaused implements [identity.Strategy]. It reports a duplicate only after a probe has confirmed the message's
+// ID. known reports whether the inbox would skip a key as a duplicate. If the message looks like a duplicate but no
+// probe succeeds, the error is [delivery.ErrPaused].
 func (s *Strategy) RecordForPaused(ctx context.Context, known func(inbox.Key) bool) (r identity.Record, duplicate bool, err error) {
 	r = s.RecordForWaiting(ctx)
 	duplicate = known(r.MessageKey())
-	if duplicate && s.lastProbe == nil { // a wrong identity would lose the message
+	if duplicate && s.lastProbe == nil { // skipping the message under a wrong identity would lose it
 		r = s.probedRecord(ctx)
 		duplicate = known(r.MessageKey())
 	}
@@ -67,8 +69,8 @@ func (s *Strategy) RecordForPaused(ctx context.Context, known func(inbox.Key) bo
 // RecordForQueue implements [identity.Strategy]. It gives r the ID of its row in the retry queue.
 //
 // A row with that ID may exist already. With IDsStable, the store would take it for the same message and could replace
-// it. Until a probe has run, Queued therefore sets IDsUnknown. The store then reports a differing row as taken, and
-// Taken probes.
+// it. Until a probe has run, RecordForQueue therefore sets IDsUnknown. The store then reports a differing row as taken,
+// and RecordAfterIDTaken probes.
 func (s *Strategy) RecordForQueue(ctx context.Context, r identity.Record) identity.Record {
 	r = s.withOrigin(ctx, r).WithRowID()
 	if s.mayStillProbe() && r.Details.IDStability == delivery.IDsStable && !r.Details.GeneratedID {
@@ -82,8 +84,8 @@ func (s *Strategy) mayStillProbe() bool {
 	return s.next != nil && s.lastProbe == nil && !s.probedAfterIDTaken
 }
 
-// RecordAfterIDTaken implements [identity.Strategy]. The first time that the row's ID is taken, it probes for the message's real
-// ID. After that, the message gets a separate row.
+// RecordAfterIDTaken implements [identity.Strategy]. The first time that the row's ID is taken, it probes for the
+// message's real ID. After that, the message gets a separate row.
 func (s *Strategy) RecordAfterIDTaken(ctx context.Context, r identity.Record, taken error) identity.Record {
 	if !s.mayStillProbe() {
 		return r.InSeparateRow(taken)
@@ -92,8 +94,8 @@ func (s *Strategy) RecordAfterIDTaken(ctx context.Context, r identity.Record, ta
 	return s.withOrigin(ctx, s.probedRecord(ctx)).WithRowID()
 }
 
-// RecordForFailed implements [identity.Strategy]. It returns the record with the identity after the application's middlewares,
-// as far as that is known.
+// RecordForFailed implements [identity.Strategy]. It returns the record with the identity after the application's
+// middlewares, as far as that is known.
 func (s *Strategy) RecordForFailed(ctx context.Context) identity.Record {
 	return s.withOrigin(ctx, s.confirmedRecord(ctx))
 }
@@ -136,10 +138,12 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 		return withParts(r, key, knownParts)
 	}
 
+	// The probe has let the middlewares see the message, so a later ack from them does not prove that it was processed.
 	r.Details.PassedOn = true
 	probedKey, _ := probe.ConfirmedKey()
 	probedParts := probe.PartIDs()
 
+	// The run is trusted if the probe finds no parts although the run had some, or finds another ID.
 	probeContradictsRun := probedParts == nil && (partsOfRun != nil || probedKey.MessageID != id)
 	switch {
 	case probeContradictsRun:
@@ -180,14 +184,15 @@ func (s *Strategy) unverifiedRecord(r identity.Record) identity.Record {
 	return r
 }
 
-// Duplicate implements [identity.Strategy]. A processed or canceled inner ID does not make the message a duplicate,
-// because it may be that of the first part.
+// Duplicate implements [identity.Strategy]. It returns the key that it has checked, and whether that key makes the
+// whole message a duplicate. known looks a key up in the inbox. A processed or canceled inner ID does not make the
+// message a duplicate, because it may be that of the first part.
 func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 	key := r.MessageKey()
 	delivered := s.watcher.Entered.Key
 
-	// The key stands for the whole message. The lookup is needless after a failure in the inner stages (FailedInside),
-	// because the inbox stage has then found that the message is no duplicate.
+	// Without a DigestSource, the key stands for the whole message. The lookup is needless after a failure in the inner
+	// stages (FailedInside), because the inbox stage has then found that the message is no duplicate.
 	if r.DigestSource == "" && !r.Delivery.Result().FailedInside && known(key) {
 		return key, true
 	}
@@ -236,8 +241,8 @@ func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Rec
 }
 
 // forDeadHook returns r with the IDs under which the store deduplicates the dead hook; see
-// [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole, because the hook could
-// otherwise compensate for a processed message.
+// [identity.Record.ForDeadHook]. If countsAsWhole is set, a message that may be split counts as whole, because the hook
+// could otherwise compensate for a processed message.
 func forDeadHook(r identity.Record, countsAsWhole bool) identity.Record {
 	r = r.WithRowID()
 	rowID := r.Key.MessageID
@@ -261,12 +266,14 @@ func forDeadHook(r identity.Record, countsAsWhole bool) identity.Record {
 	return r
 }
 
-// RedeliveryOf implements [identity.Strategy]. An overdue message is one that was stored after it missed its ack deadline,
-// so its broker delivers it again. Repeats returns the overdue messages of which this delivery is such a redelivery.
+// RedeliveryOf implements [identity.Strategy]. An overdue message is one that was stored after it missed its ack
+// deadline, so its broker delivers it again. RedeliveryOf returns the overdue messages of which this delivery is such a
+// redelivery.
 //
 // known, which is not empty, has the overdue messages with this delivery's ID and payload. equal has those of them
-// whose metadata matches too. If that does not decide, Repeats runs the middlewares to compare the keys. If that run
-// misses the deadline too, it sets Slow on the presumed messages, so that later redeliveries skip the run.
+// whose metadata matches too. If that does not decide, RedeliveryOf runs the middlewares to compare the keys. If that
+// run misses the deadline too, it sets MiddlewareTooSlow on the messages that it presumes to match, so that later
+// redeliveries skip the run.
 func (s *Strategy) RedeliveryOf(ctx context.Context, known, equal []*identity.Overdue) []*identity.Overdue {
 	r := s.watcher.Entered
 	changesIDs := r.Changes.IDChanged.Load()

@@ -9,9 +9,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// This file finds out where a schedule continues. A tick is a time at which the schedule fires. Its progress is the
-// time up to which the ticks are sent or skipped, and its definition is its stored expression, time zone, topic and
-// payload.
+// This file finds out where a schedule continues. A tick is a time at which the schedule fires. The schedule's progress
+// is the time up to which the ticks are sent or skipped. Its definition is its stored cron expression, time zone, topic
+// and payload. Carried ticks are the unsent ticks of a previous expression.
 //
 // Each service name has its own progress and definition. A schedule whose service was renamed therefore finds its
 // past under another name, called an alias, and must not send the alias's ticks again.
@@ -20,10 +20,10 @@ import (
 type position struct {
 	now       time.Time // on the store's clock
 	doneUntil time.Time // the ticks up to this time are sent or skipped, except Schedule.carriedTicks
-	// progressNames lists the progress of this service and of the schedule's aliases. They advance together,
-	// so that a return to an earlier service name repeats no tick.
+	// progressNames lists the names under which the progress of this service and of the schedule's aliases is stored.
+	// All of them advance together, so that a return to an earlier service name repeats no tick.
 	progressNames []string
-	// independentAliases lists the aliases with other times. They keep their own progress, because they may be
+	// independentAliases lists the aliases that fire at other times. They keep their own progress, because they may be
 	// other services.
 	independentAliases []aliasProgress
 }
@@ -46,8 +46,8 @@ func (p position) wasSentByAlias(tick time.Time) bool {
 // syncPosition returns the schedule's position. It also stores the progress if that is missing, and the definition
 // if that is missing or outdated.
 //
-// The first call sets s.configured. Until s.changeChecked is set, a call also checks whether the expression has
-// changed; see [Schedule.takeOverFrom]. Every call removes the ticks that have been sent from s.carriedTicks.
+// The first call sets s.configured. Until it has set s.changeChecked, syncPosition also checks whether the expression
+// has changed; see [Schedule.takeOverFrom]. Every call removes the ticks that have been sent from s.carriedTicks.
 func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 	if s.configured.progressName == "" { // the first call
 		s.configured = s.newDefinition()
@@ -129,6 +129,7 @@ func (s *Schedule) addAliases(
 		sameTicks := s.hasTicksOf(d)
 		serviceHasProgress := !p.doneUntil.IsZero()
 		if !sameTicks && serviceHasProgress {
+			// The alias is ignored if its ticks cannot be computed.
 			if cron := s.cronOf(d); cron != nil {
 				alias := aliasProgress{cron: cron, changedAt: d.changedAt, doneUntil: done}
 				p.independentAliases = append(p.independentAliases, alias)
@@ -217,7 +218,8 @@ func (s *Schedule) saveDefinition(ctx context.Context, stored []definition, p po
 //
 // own is the index of this service's definition in stored, or -1.
 func (s *Schedule) previousDefinition(stored []definition, own int, p position) *definition {
-	// Without a progress or an alias, initProgress continues from the time when the service had no name.
+	// Without a progress or an alias, initProgress continues from the progress under the bare schedule name, which the
+	// service used before Config.Service was set.
 	continuesUnnamed := p.doneUntil.IsZero() && len(p.progressNames) == 1 && !s.NewService
 
 	var previous *definition

@@ -91,7 +91,7 @@ func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error
 	return db.RunAndClose(ctx, fn)
 }
 
-// RunAndClose calls fn and closes db. If fn returns a database error, Run appends advice to run
+// RunAndClose calls fn and closes db. If fn returns a database error, RunAndClose appends advice to run
 // "watermill-inbox check".
 func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
@@ -123,8 +123,8 @@ func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) err
 	return err
 }
 
-// SchemaVersion returns the version of the tables. It returns nil if the version table does not exist, or shows no
-// row.
+// SchemaVersion returns the version of the tables. It returns nil if the version table does not exist, or the query
+// finds no row in it.
 //
 // Row-level security can hide the row from the role. Callers use [DB.RowSecurity] to tell that from a missing table.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {

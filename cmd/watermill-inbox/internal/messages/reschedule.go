@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 )
 
-// rescheduleCommand returns "inbox reschedule" or "outbox reschedule", which changes the due time of messages. The
-// code calls a reschedule or a cancellation an amendment. Both share the flags of amendmentSelection, and
+// rescheduleCommand returns "inbox reschedule" or "outbox reschedule", which changes the due time of messages. The code
+// calls a reschedule or a cancellation an amendment. Both commands share the flags of amendmentSelection, and
 // cancelOrReschedule, which selects the messages, asks for confirmation and changes them.
 func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s amendmentSelection

@@ -45,7 +45,8 @@ func consoleSummary(ctx context.Context, db *database.DB, consumers []string) ([
 	return handler.(*summary.Console).Summary(ctx, consumers)
 }
 
-// writeSummary prints each item with its details, followed by an empty line that separates it from the counts.
+// writeSummary prints each item with its details, and a note about the broker's backlog. A final empty line separates
+// the summary from the counts that stats prints next.
 func writeSummary(w io.Writer, items []summary.Item) {
 	for _, item := range items {
 		if where := item.Where(); where != "" {
