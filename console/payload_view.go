@@ -67,16 +67,18 @@ func (c *console) formatPayload(d messageDetail) payloadView {
 	}
 
 	payload := d.Payload
-	rest := ""
-	if len(payload) > maxShownBytes {
+	omittedNote := ""
+	truncated := len(payload) > maxShownBytes
+	if truncated {
 		// Cutting inside a character would leave invalid UTF-8, and the text would be taken for binary data below.
 		payload = trimPartialRune(payload[:maxShownBytes])
-		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShownBytes)
+		omittedNote = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShownBytes)
 	}
 
 	if !utf8.Valid(payload) {
-		const first = 512
-		dump := fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
+		const maxDumpedBytes = 512
+		head := payload[:min(len(payload), maxDumpedBytes)]
+		dump := fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), head)
 		return payloadView{
 			Segments: []segment{{Text: dump}},
 			Copy:     copyButton{Warning: "A binary payload cannot be copied as text."},
@@ -84,13 +86,13 @@ func (c *console) formatPayload(d messageDetail) payloadView {
 	}
 
 	if indented, ok := indentJSON(payload, indentLimit(len(payload))); ok {
-		return textView(indented+rest, rest != "")
+		return textView(indented+omittedNote, truncated)
 	}
 
 	// The payload is not JSON, or is too large when indented, so it is shown as plain text. CRLF becomes LF,
 	// because sanitize would otherwise show a replacement character at the end of each line.
 	shown := strings.ReplaceAll(string(payload), "\r\n", "\n")
-	view := textView(shown+rest, rest != "")
+	view := textView(shown+omittedNote, truncated)
 
 	// textView sees only the converted text, so it cannot warn of the changed line endings. An existing warning
 	// already says that the copy differs.

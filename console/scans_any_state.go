@@ -36,8 +36,8 @@ var anyTabs = map[string]tab{
 // scanAnyState scans the stored messages in any state, highest number first. It examines up to rows messages below
 // the number in the cursor of f, and returns those that match its consumer, topic and error filters. end is zero if
 // no messages follow.
-func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (found []row, end cursor, _ error) {
-	listed, err := b.contentReader.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
+func (*console) scanAnyState(ctx context.Context, b *box, f filter, limit int) (found []row, end cursor, _ error) {
+	listed, err := b.contentReader.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), limit)
 	if err != nil {
 		return nil, cursor{}, err
 	}
@@ -55,8 +55,8 @@ func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (f
 
 	// A full step means that more rows may follow. The query applies no filter, so the cursor is taken before the
 	// filters remove rows.
-	if len(found) == rows {
-		end = found[rows-1].cursor()
+	if len(found) == limit {
+		end = found[limit-1].cursor()
 	}
 
 	return slices.DeleteFunc(found, f.excludes), end, nil

@@ -64,7 +64,8 @@ func displayText(value any) string { return sanitize(truncate(fmt.Sprint(value),
 // Senders control the text, and such characters could hide or reorder what an operator reads.
 func sanitize(value string) string {
 	return strings.Map(func(r rune) rune {
-		if r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
+		isLayout := r == '\n' || r == '\t'
+		if !isLayout && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
 			return '�'
 		}
 		return r
@@ -171,6 +172,6 @@ func queryString(pairs ...any) template.URL {
 
 // asJSON formats metadata for the edit form. Encoding a map of strings cannot fail.
 func asJSON(m map[string]string) string {
-	list, _ := json.MarshalIndent(m, "", "  ")
-	return string(list)
+	encoded, _ := json.MarshalIndent(m, "", "  ")
+	return string(encoded)
 }

@@ -24,7 +24,7 @@ func withContextDelay(ctx context.Context, envelopes []outboxstore.Envelope) []o
 			continue
 		}
 
-		if _, own := output.Delay(e.Message.Context()); !own {
+		if _, hasDelay := output.Delay(e.Message.Context()); !hasDelay {
 			msg := e.Message.Copy()
 			msg.SetContext(ctx)
 

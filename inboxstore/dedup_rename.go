@@ -35,7 +35,7 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 // It also stores the former name in two maps of this process. formerNamesWithRows has it only while such rows may
 // remain, so that Accept can skip the extra lookup otherwise. allFormerNames always has it, because the rows of a dead
 // hook and the headers of an intake's stored messages can still use the former name.
-func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
+func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (rowsMayRemain bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
 	}
@@ -51,20 +51,20 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 			return nil
 		}
 
-		_, err := s.db.Row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &kept)
+		_, err := s.db.Row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &rowsMayRemain)
 		return err
 	})
 	if err != nil {
 		return false, wrap("record the consumer's name", err)
 	}
 
-	if kept {
+	if rowsMayRemain {
 		s.formerNamesWithRows.Store(consumer, former)
 	} else {
 		s.formerNamesWithRows.Delete(consumer)
 	}
 
-	return kept, nil
+	return rowsMayRemain, nil
 }
 
 // insertRenameMarker records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It

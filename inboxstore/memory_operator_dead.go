@@ -18,11 +18,11 @@ import (
 
 // matches reports whether a message matches the filter. text is its last error, and at is the time of its death
 // or last failure.
-func (f *DeadFilter) matches(consumer, topic, text string, at time.Time) bool {
+func (f *DeadFilter) matches(consumer, topic, lastError string, at time.Time) bool {
 	return (f.Consumer == "" || f.Consumer == consumer) &&
 		(f.Topic == "" || f.Topic == topic) &&
-		strings.Contains(text, f.Error) &&
-		(f.Group == "" || fingerprint.Matches(f.Group, text)) &&
+		strings.Contains(lastError, f.Error) &&
+		(f.Group == "" || fingerprint.Matches(f.Group, lastError)) &&
 		time.Since(at) >= f.Age
 }
 

@@ -76,17 +76,17 @@ func (s *sqlOrdering) findLaneShared(
 ) (head string, unaffected bool, err error) {
 	var lane delivery.Lane
 	d := delivery.FromContext(ctx)
-	l, ok := newLookupCall(p, details)
+	call, canShare := newLookupCall(p, details)
 
 	// Outside a router, the context of each call may select another database.
 	inRouter := d != nil && d.Handler != nil && d.Subscription != nil
-	if ok && inRouter && s.sharesLookups {
-		g, first := s.lookups.join(lookupScope{handler: d.Handler, consumer: p.Key.Consumer}, l)
+	if canShare && inRouter && s.sharesLookups {
+		g, first := s.lookups.join(lookupScope{handler: d.Handler, consumer: p.Key.Consumer}, call)
 		if first {
 			// The first caller runs the query for the whole group. If no other call has joined and only ordering
 			// keys matter, it runs its own lookup instead, which also takes one query and gives the complete
 			// answer.
-			ranOwn := false
+			ranFindLane := false
 			s.lookups.run(ctx, g, func() *lookupResult {
 				if len(g.calls) > 1 {
 					// A pool's hooks can read the context's values, so those of one message could restrict the
@@ -95,17 +95,17 @@ func (s *sqlOrdering) findLaneShared(
 					return s.findStored(delivery.WithValuesOf(ctx, d.Subscription), g)
 				}
 
-				if l.id != "" {
+				if call.id != "" {
 					// findLane does not search for the message's own row.
 					return s.findStored(ctx, g)
 				}
 
 				lane, err = s.findLane(ctx, p, *details) // also one query, but with a complete result
-				ranOwn = true
+				ranFindLane = true
 				return nil
 			})
 
-			if ranOwn {
+			if ranFindLane {
 				return lane.FirstMessageID, false, err
 			}
 		}
@@ -113,7 +113,7 @@ func (s *sqlOrdering) findLaneShared(
 		if !g.wait(ctx) {
 			return "", false, ctx.Err()
 		}
-		if g.result.rulesOut(l) {
+		if g.result.rulesOut(call) {
 			return "", true, nil
 		}
 	}
@@ -144,18 +144,18 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 	result := &lookupResult{keys: map[string]bool{}, ids: map[string]bool{}}
 	add := func(scan sqlrun.Scan) error {
 		// A row has the position of a key or of an ID, counted from 1.
-		var key, id int
-		if err := scan(&key, &id); err != nil {
+		var keyPos, idPos int
+		if err := scan(&keyPos, &idPos); err != nil {
 			return err
 		}
 
 		switch {
-		case key > 0 && key <= len(keys):
-			result.keys[keys[key-1]] = true
-		case id > 0 && id <= len(ids):
-			result.ids[ids[id-1]] = true
+		case keyPos > 0 && keyPos <= len(keys):
+			result.keys[keys[keyPos-1]] = true
+		case idPos > 0 && idPos <= len(ids):
+			result.ids[ids[idPos-1]] = true
 		default:
-			return fmt.Errorf("find_stored returned the invalid positions %d and %d", key, id)
+			return fmt.Errorf("find_stored returned the invalid positions %d and %d", keyPos, idPos)
 		}
 
 		return nil

@@ -84,7 +84,7 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFun
 //
 // The newer delivery in the retry queue replaces it, so an operator must not be able to replay the old one.
 func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
-	dead, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
+	deadRowSeq, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 		return nil
 	}
 
-	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(dead))
+	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(deadRowSeq))
 	return err
 }
 
@@ -146,11 +146,11 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 // inbox row again, and leaves the message dead if it cannot. If the replay itself leaves the message dead, that inbox
 // row is deleted again.
 func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued bool, err error) {
-	reserved, err := s.intakes.restoreInboxRow(ctx, r.origin.Intake)
+	restored, err := s.intakes.restoreInboxRow(ctx, r.origin.Intake)
 	if err != nil {
 		return false, err
 	}
-	if !reserved {
+	if !restored {
 		return false, nil
 	}
 

@@ -272,8 +272,12 @@ func (s *sharedMiddleware) handleSeparately(m *member) ([]*message.Message, erro
 // enqueue adds a message to the queue, and starts another leader if the queue needs one. It returns false if the
 // message needs a separate transaction.
 func (s *sharedMiddleware) enqueue(m *member) bool {
+	if s.driverSafety.Load() == driverUnsafe {
+		return false
+	}
+
 	// A message that has failed before is likely to fail again, which would roll back the other messages.
-	if s.driverSafety.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.FromContext(m.ctx).IsRetry() {
+	if s.failedBefore.has(m.key.MessageID) || delivery.FromContext(m.ctx).IsRetry() {
 		return false
 	}
 
@@ -324,11 +328,11 @@ func (s *sharedMiddleware) separateLongWaiting() {
 	defer s.mu.Unlock()
 
 	now := time.Now()
-	next := maxQueueWait
+	shortestLeft := maxQueueWait
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
 		left := maxQueueWait - now.Sub(m.queuedAt)
 		if left > 0 {
-			next = min(next, left)
+			shortestLeft = min(shortestLeft, left)
 			return false
 		}
 		m.sendToSeparateTx()
@@ -337,7 +341,7 @@ func (s *sharedMiddleware) separateLongWaiting() {
 
 	s.queueWaitTimer = nil
 	if len(s.waiting) > 0 {
-		s.queueWaitTimer = time.AfterFunc(next, s.separateLongWaiting)
+		s.queueWaitTimer = time.AfterFunc(shortestLeft, s.separateLongWaiting)
 	}
 }
 
@@ -375,9 +379,9 @@ const (
 // A fast handler gets few, large transactions, which saves commits. A slow handler mostly waits for I/O, and the
 // handlers of one transaction run in sequence, so its messages are spread evenly over more transactions.
 func (s *sharedMiddleware) planTransactions(arriving int) (transactions, messages int) {
-	all := len(s.waiting) + arriving
+	unfinished := len(s.waiting) + arriving
 	for l := range s.leaders {
-		all += l.txSize
+		unfinished += l.txSize
 	}
 
 	if s.handlerTime < ioBoundTime {
@@ -388,7 +392,7 @@ func (s *sharedMiddleware) planTransactions(arriving int) (transactions, message
 	wanted := maxLeadersFast + int64((s.handlerTime-ioBoundTime)/timePerLeader)
 	transactions = int(min(wanted, int64(limit)))
 
-	evenShare := (all + transactions - 1) / transactions // rounded up
+	evenShare := (unfinished + transactions - 1) / transactions // rounded up
 	return transactions, min(s.cfg.MaxMessages, evenShare)
 }
 

@@ -109,8 +109,8 @@ func (o *sqlOrdering) announceRowsAfterCommit(
 // the cursor for ordering keys back to the first new row with a key, so that the next claims find all such rows in
 // results.
 func (o *sqlOrdering) keyRewindFunc(results []Result) func() {
-	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
-	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
+	isNewWithKey := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
+	first := slices.IndexFunc(results, isNewWithKey) // sequence numbers follow the order of the envelopes
 	if first < 0 {
 		return func() {}
 	}
@@ -125,12 +125,12 @@ func (o *sqlOrdering) keyRewindFunc(results []Result) func() {
 // A filter's cursor changes only for the topics that the filter selects. A row without an ordering key rewinds the
 // cursor. For a row with a key, the key is queued instead, so that the claim need not search for it.
 func (o *sqlOrdering) filterRewindFuncs(envelopes []Envelope, earliest int64) (updates []func()) {
-	for _, scan := range o.cursors.Filtered() {
+	for _, filterCursor := range o.cursors.Filtered() {
 		var keys []string
 		unkeyed := false
 		for i := range envelopes {
 			e := &envelopes[i]
-			if !scan.Selects(e.Topic) {
+			if !filterCursor.Selects(e.Topic) {
 				continue
 			}
 
@@ -142,10 +142,10 @@ func (o *sqlOrdering) filterRewindFuncs(envelopes []Envelope, earliest int64) (u
 		}
 
 		if unkeyed {
-			updates = append(updates, func() { scan.Rewind(earliest) })
+			updates = append(updates, func() { filterCursor.Rewind(earliest) })
 		}
 		if len(keys) > 0 {
-			updates = append(updates, func() { scan.EnqueueKeys(keys) })
+			updates = append(updates, func() { filterCursor.EnqueueKeys(keys) })
 		}
 	}
 

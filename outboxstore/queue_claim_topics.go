@@ -34,7 +34,7 @@ func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filt
 		return nil, errDialectCannotFilter
 	}
 
-	scan := q.cursors.OfFilter(filter)
+	filterCursor := q.cursors.OfFilter(filter)
 
 	// One transaction examines a limited number of ordering keys. If it leases nothing although keys remain, continue
 	// with those, so that the forwarder does not wait for its next poll. The limit on rounds caps the cost of one
@@ -42,18 +42,18 @@ func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filt
 	for range cursor.MaxSegments {
 		// Encoded calls encodeFilter only once, and caches the result. The transaction is like that of
 		// [unfilteredClaim.leaseInTransaction].
-		c := &filteredClaim{filterJSON: scan.Encoded(encodeFilter), pos: scan.BeginClaim(time.Now())}
+		c := &filteredClaim{filterJSON: filterCursor.Encoded(encodeFilter), pos: filterCursor.BeginClaim(time.Now())}
 		err := q.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 			return q.runFilteredClaim(ctx, request, c)
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			scan.Restart() // Next has removed keys from the queue, and only a search finds them again
+			filterCursor.Restart() // Next has removed keys from the queue, and only a search finds them again
 			return nil, wrap("claim", err)
 		}
 
 		c.result.Rows = cursorRows(c.claimed)
 		c.result.Filled = request.filledBy(c.claimed)
-		moreToExamine := scan.Finish(c.pos, c.result, time.Now())
+		moreToExamine := filterCursor.Finish(c.pos, c.result, time.Now())
 
 		if len(c.claimed) > 0 || !moreToExamine {
 			sortClaimed(c.claimed)
@@ -148,15 +148,16 @@ func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, 
 	for _, key := range c.pos.Keys(c.result.FoundKeys) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
-	list := sqlrun.JSON(keys)
+	keysJSON := sqlrun.JSON(keys)
 
 	// The arguments follow those of an unfiltered claim. The seventh is the maximum number of keys to scan, which
 	// claim_topics requires to be greater than the length of the list.
+	maxKeysToScan := len(keys) + 1
 	leaseToken := rand.Text()
 	start := time.Now()
 	args := []any{
 		request.Owner, leaseToken, request.Lease.Microseconds(), request.Limit, request.PerKey,
-		list, len(keys) + 1, c.pos.From, c.pos.Full, request.MaxBytes, c.filterJSON,
+		keysJSON, maxKeysToScan, c.pos.From, c.pos.Full, request.MaxBytes, c.filterJSON,
 	}
 
 	var row claimColumns

@@ -32,14 +32,14 @@ func (r *sqlRetries) loadUnclassifiedCounts(ctx context.Context, claimed []Claim
 		return
 	}
 
-	var failed []int64
+	var rejectedBefore []int64
 	for i := range claimed {
 		if claimed[i].Rejections > 0 {
-			failed = append(failed, claimed[i].Lease.Seq)
+			rejectedBefore = append(rejectedBefore, claimed[i].Lease.Seq)
 		}
 	}
 
-	if len(failed) == 0 {
+	if len(rejectedBefore) == 0 {
 		return
 	}
 
@@ -47,7 +47,7 @@ func (r *sqlRetries) loadUnclassifiedCounts(ctx context.Context, claimed []Claim
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
 	defer cancel()
 
-	list := sqlrun.JSON(failed)
+	list := sqlrun.JSON(rejectedBefore)
 	counts := map[int64]int{}
 	_, err := optional.Query(ctx, r.unclassifiedCounts, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var n int
@@ -85,10 +85,10 @@ func (r *sqlRetries) incrementUnclassifiedCounts(ctx context.Context, list []wir
 		unclassified[l.Seq] = l.unclassified
 	}
 
-	var seqs []int64
+	var unclassifiedSeqs []int64
 	for _, seq := range rejected {
 		if unclassified[seq] {
-			seqs = append(seqs, seq)
+			unclassifiedSeqs = append(unclassifiedSeqs, seq)
 		}
 	}
 
@@ -101,7 +101,7 @@ func (r *sqlRetries) incrementUnclassifiedCounts(ctx context.Context, list []wir
 		if err := execForSeqs(ctx, tx, "reset", rejected); err != nil {
 			return err
 		}
-		return execForSeqs(ctx, tx, "add", seqs)
+		return execForSeqs(ctx, tx, "add", unclassifiedSeqs)
 	})
 
 	// The counts are optional, so a missing table or another failure must not prevent the rejection. But if the whole

@@ -48,8 +48,8 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 		return p.checkOut(ctx)
 	})
 	if err != nil {
-		if ended := ctx.Err(); ended != nil {
-			return nil, ended
+		if ctxErr := ctx.Err(); ctxErr != nil {
+			return nil, ctxErr
 		}
 		return nil, err
 	}

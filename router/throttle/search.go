@@ -150,7 +150,8 @@ func (s *tenantSearch) listTenants(ctx context.Context) error {
 		}
 	}
 
-	firstPage, err := s.readTenants(ctx, "")
+	const fromFirstTenant = ""
+	firstPage, err := s.readTenants(ctx, fromFirstTenant)
 	if err != nil {
 		return err
 	}
@@ -346,7 +347,7 @@ func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
 //
 // It adds the leased rows to s.leased, and their tenants to the recent ones. It undoes the other picks, so that
 // they do not count toward the limits, and empties s.picked.
-func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
+func (s *tenantSearch) leasePicked(ctx context.Context) (leasedAll bool, err error) {
 	seqs := make([]int64, len(s.picked))
 	for i, p := range s.picked {
 		seqs[i] = p.seq

@@ -95,16 +95,16 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	result.Forgotten, err = db.Inbox.ForgetProcessed(ctx, consumer, func(n int64) { progress.Report(n, unknownTotal) })
 	app.Audit("inbox forget", consumer, int(result.Forgotten)) // also after an error
 
-	count := pluralize(int(result.Forgotten), "messages")
+	forgottenText := pluralize(int(result.Forgotten), "messages")
 	if err != nil {
-		return fmt.Errorf("%s forgotten; resolve this before the rebuild: %w", count, err)
+		return fmt.Errorf("%s forgotten; resolve this before the rebuild: %w", forgottenText, err)
 	}
 
 	// Count again, because a handler can fail and store a message while the prompt is open, or before a pause takes
 	// effect. The warnings above would not have covered that message.
 	after, err := db.Inbox.Stored(ctx, consumer)
 	if err != nil {
-		return fmt.Errorf("%s forgotten; run the command again to count the stored messages: %w", count, err)
+		return fmt.Errorf("%s forgotten; run the command again to count the stored messages: %w", forgottenText, err)
 	}
 
 	if after != (inboxstore.Stored{}) {
@@ -118,7 +118,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	}
 
 	return app.Print(result, func(w io.Writer) {
-		output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", count, consumer))
+		output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", forgottenText, consumer))
 	})
 }
 

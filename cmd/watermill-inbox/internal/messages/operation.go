@@ -245,7 +245,7 @@ func (o operation) applyPages(
 	app *cli.App,
 	seqs []int64,
 	limit int,
-) (total int, unchanged []rowStatus, _ error) {
+) (changedRows int, unchanged []rowStatus, _ error) {
 	// An interrupt cancels ctx, which stops the loop before the next page. The current page runs with pageCtx, which
 	// is canceled only interruptGrace later, so that the page can still commit.
 	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -254,7 +254,7 @@ func (o operation) applyPages(
 	defer stopWatching()
 
 	pages := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage))
-	p := app.NewProgress(o.participle)
+	progress := app.NewProgress(o.participle)
 
 	if o.lastPageFirst {
 		slices.Reverse(pages)
@@ -262,23 +262,23 @@ func (o operation) applyPages(
 
 	for _, page := range pages {
 		if err := ctx.Err(); err != nil {
-			return total, nil, err
+			return changedRows, nil, err
 		}
 
 		changed, err := o.apply(pageCtx, page...)
-		total += changed.Changed
+		changedRows += changed.Changed
 		if err != nil {
-			return total, nil, err
+			return changedRows, nil, err
 		}
 
 		found, err := o.findUnchanged(ctx, page, changed.Changed, limit-len(unchanged))
 		if err != nil {
-			return total, nil, err
+			return changedRows, nil, err
 		}
 
 		unchanged = append(unchanged, found...)
-		p.Report(int64(total), int64(len(seqs)))
+		progress.Report(int64(changedRows), int64(len(seqs)))
 	}
 
-	return total, unchanged, nil
+	return changedRows, unchanged, nil
 }
