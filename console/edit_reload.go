@@ -47,7 +47,7 @@ func (c *console) editReloadHandler(b *box) func(http.ResponseWriter, *http.Requ
 // hasMessageID reports whether the URL of r has a message ID.
 func hasMessageID(r *http.Request) bool { return r.URL.Query().Get("id") != "" }
 
-// isNumberGone reports whether the number seq no longer exists. It returns false if the query fails.
+// isNumberGone reports whether b has no message with the number seq. It returns false if the query fails.
 func (c *console) isNumberGone(ctx context.Context, b *box, seq int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()

@@ -36,7 +36,7 @@ type consumerRow struct {
 	Activity   activityRow
 	Overruns   limitedCount
 	pauses     int64         // 1 for a paused consumer; for the outbox, the number of its pauses
-	backlogAge time.Duration // like Oldest, without the messages that a pause or limit holds
+	backlogAge time.Duration // like Oldest, without the messages that a pause or a throttling limit holds
 
 	Unpublished publishFailures // only for the outbox
 }
@@ -56,7 +56,7 @@ func (r consumerRow) Quiet() bool {
 }
 
 // publishFailures describes the outbox messages that fail to publish without using up attempts, because the broker is
-// unavailable or the error is unclassified. The lists show them as pending or scheduled, so the summary reports
+// unavailable or the error is unclassified. The lists show them as pending or scheduled, so the overview reports
 // them separately.
 type publishFailures struct {
 	limitedCount
@@ -165,7 +165,7 @@ func (r overviewData) age() time.Duration {
 	)
 }
 
-// hasRetrying reports whether the summary counts retrying messages. The failure groups can lack
+// hasRetrying reports whether any row counts retrying messages. The failure groups can lack
 // them, because the groups are cached for longer than the counts.
 func (r overviewData) hasRetrying() bool {
 	return slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Retrying.N > 0 })
@@ -186,7 +186,7 @@ func (r overviewData) consumerRows(processes map[string]summary.Process) (rows [
 		all[o.Consumer] = messageCounts{Consumer: o.Consumer}
 	}
 
-	// These come last, so that their counts replace the empty entries above.
+	// The sampled counts come last, so that they replace the empty entries above.
 	for _, s := range withPausedConsumers(r.sample.counts, r.pausedConsumers) {
 		all[s.Consumer] = s
 	}
@@ -220,7 +220,8 @@ func (r overviewData) consumerRows(processes map[string]summary.Process) (rows [
 	return rows
 }
 
-// worstFirst orders rows by the problems of the summary, in the summary's order.
+// worstFirst orders rows by their most severe problem. It ranks the problems in the order in which summary.go lists
+// them.
 func worstFirst(a, b consumerRow) int {
 	severity := func(r consumerRow) []int64 {
 		var expired, timingOut, late int64
@@ -244,8 +245,8 @@ func worstFirst(a, b consumerRow) int {
 // overviewGroups is the number of failure groups on the overview.
 const overviewGroups = 5
 
-// newestFailures returns the groups that began last, so that a large old group does not hide a new
-// one. It also returns the number of all groups.
+// newestFailures returns the groups whose first failure is the most recent, so that a large old group does not hide a
+// new one. It also returns the number of all groups.
 func (r overviewData) newestFailures() (newest inbox.Failures, total int) {
 	newest = r.failures.all()
 	total = len(newest.Groups)

@@ -14,9 +14,11 @@ import (
 // not they match the filter, and reports where it stopped. scanInSteps repeats it from there, so the cost of
 // a statement does not depend on the size of the table. console.sql documents the statements' arguments.
 //
-// A scan's rows parameter is that limit. A failure record is a row in the inbox's table of failed deliveries. It
-// can exist without a stored message, if the broker redelivers the message. An inbox message from a broker that
-// is stored for later is in its consumer's retry queue, whose name ends in rowformat.RetrySuffix.
+// A scan's rows parameter is the number of rows to examine.
+//
+// A failure record is a row in the inbox's table of failed deliveries. It can exist without a stored message, if the
+// broker redelivers the message. An inbox message from a broker that is stored for later is in its consumer's retry
+// queue, whose name ends in rowformat.RetrySuffix.
 
 const (
 	// pageSize is the number of rows on one page of a list.
@@ -133,8 +135,8 @@ func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cur
 	return f.timeRange.limitAscending(found, end, err)
 }
 
-// scanRetrying returns the scan that lists retrying messages. No index covers all of them, so it reads
-// these sources in order:
+// scanRetrying returns the scan that lists retrying messages. state is the stored state of an unclaimed message. No
+// index covers all retrying messages, so the scan reads these sources in order:
 //
 //  1. Inbox only: the table of failed deliveries, which covers nearly all retrying messages. The
 //     caller passes this scan as the parameter first.

@@ -51,7 +51,8 @@ func (s *sqlDedup) tryBeginBatch(ctx context.Context, keys []inbox.Key, wait tim
 }
 
 // beginBatch inserts the inbox rows of keys with one statement, and reads the conflicting rows with another.
-// Like TryBegin, it then deletes the new row of each stale retry.
+// Like TryBegin, it then deletes the new row of each stale retry: a message from the retry queue whose delivery has lost
+// its lease. Such a message is reported as InFlight.
 func (s *sqlDedup) beginBatch(
 	ctx context.Context,
 	keys []inbox.Key,
@@ -206,7 +207,8 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 	return s.keepTablesReachable(ctx, deref(searchPath))
 }
 
-// insertStatement returns the cheapest statement that inserts the rows of b.
+// insertStatement returns the cheapest statement that inserts the rows of b and skips those that conflict. The keyless
+// statement takes only message IDs, and their number, so that it can report "all" instead of listing them.
 func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any) {
 	args = []any{lockTimeout(wait), b.keys[0].Consumer}
 
@@ -257,13 +259,14 @@ func (s *sqlDedup) findConflicts(ctx context.Context, b *keyBatch) error {
 		return nil
 	}
 
-	// No insert may have conflicted, because the keys in b.repeats are still
-	// InFlight too.
+	// The keys in b.repeats are InFlight too, so the check above can pass although every row was inserted.
 	conflicting := slices.DeleteFunc(slices.Clone(b.rows), func(row keyJSON) bool { return b.results[row.slot] == inbox.Fresh })
 	if len(conflicting) == 0 {
 		return nil
 	}
 
+	// The statement returns the key's position N, and the state and message ID of the conflicting row. An older custom
+	// dialect omits the ID, and findBatchColumns is then 2.
 	var n int
 	var state, id *string
 	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]

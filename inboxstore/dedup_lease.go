@@ -74,7 +74,7 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 	}
 
 	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
-	// nack.
+	// nack, so it only needs to know that the handler has stored no outcome.
 	if c := acceptedClaim(s.work, key); c != nil {
 		c.noteRolledBack()
 		return nil
@@ -82,9 +82,12 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 	return s.dedup.changeLease(ctx, "release_lease", key, lease)
 }
 
-// changeLease runs a statement that changes the message's inbox row only if the lease token matches, and returns
-// [inbox.ErrLeaseLost] if it does not. more holds the statement's arguments after the consumer, ID and token.
-// WithoutScansIfSmall disables table scans only while the table is small, which saves round trips on a large one.
+// changeLease runs a statement on the message's inbox row, and returns [inbox.ErrLeaseLost] if no row has changed.
+// The statement lease stores the token. The others change the row only if it has that token: renew_lease sets the expiry,
+// complete_lease marks the row as processed, and release_lease deletes it. more holds the statement's arguments after
+// the consumer, ID and token.
+//
+// The statement before_lease disables table scans only while the table is small, which saves round trips on a large one.
 func (s *sqlDedup) changeLease(
 	ctx context.Context,
 	statement string,
@@ -128,9 +131,9 @@ func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (free
 	var restoredLockTimeout *string
 	var deleted, microsAfterDelete int64
 
-	// Borrowed always disables table scans, unlike WithoutScansIfSmall in changeLease, whose size limit suits only
-	// statements that look up one row. This statement looks up two. It runs only after a conflict with a leased
-	// row, so it can afford the extra round trips.
+	// Table scans are disabled whatever the table's size. The size limit in changeLease suits only statements that
+	// look up one row, and expire looks up two. It runs only after a conflict with a leased row, so it can afford the
+	// extra round trips.
 	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		_, err := s.db.Row(ctx, "expire", args, &deleted, &microsAfterDelete, &restoredLockTimeout)
 		return err

@@ -44,9 +44,9 @@ func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 }
 
 // deleteInboxRow deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
-// except in [copyingTransitions]. in is nil if the message has passed no intake.
+// except in the frozen [copyingTransitions]. It also deletes the message's failure count in the intake.
 //
-// It also deletes the message's failure count in the intake. It does nothing if the row is retained.
+// It does nothing if the row is retained, or if the message has passed no intake, in which case the argument in is nil.
 func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() || in.Retained {
 		return nil
@@ -91,7 +91,7 @@ func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (
 
 // Return implements [delivery.IntakeClaim]. publish sends a message from an intake back to a broker. Return
 // first deletes the message's inbox row in the intake, which would otherwise skip the returning message as a
-// duplicate.
+// duplicate. If publish fails, Return inserts that row again.
 func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	in := c.stored.Intake
 	retries, isSQL := c.store.retries.(*sqlRetries)
@@ -137,6 +137,7 @@ func (s sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func
 			return err
 		}
 
+		// lock_record locks and returns the stored row only if the lease token is current. Its columns are not needed.
 		args := []any{claim.lease.Seq, claim.lease.Receipt}
 		stillLeased, err := s.db.Row(ctx, "lock_record", args, new(record).lockScanDest()...)
 		if err != nil {

@@ -14,9 +14,11 @@ import (
 // redelivery would repeat. This file detects such writes, and flags the stored message so that the intake's row is
 // retained.
 
-// CountWrites implements [delivery.IntakeStore]. It returns the database's count of writes, by which an intake
-// detects that its function has had other effects. The count is unknown if the dialect lacks the statement.
+// CountWrites implements [delivery.IntakeStore]. It returns the database's count of the writes on the transaction's
+// connection. An intake compares two counts to detect that its function has had other effects. The count is unknown if
+// the statement returns no row, or if the dialect lacks it.
 func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
+	// Each row is a named counter. MySQL has one for each kind of write, so they are added up.
 	var count delivery.WriteCount
 	err := s.db.Each(ctx, s.countWrites, nil, func(scan sqlrun.Scan) error {
 		var name string
@@ -52,10 +54,13 @@ func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.
 }
 
 // setRetained sets [rowformat.Intake.Retained] in the delivery header of the target's unprocessed row with the given
-// ID. It does nothing unless that header names the intake's message in.
+// ID. That header is part of the row's metadata, and records which intake has stored the message. setRetained does
+// nothing unless the header has the same consumer and message ID as the argument in.
 func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowformat.Intake, escape escapeFunc) error {
 	var seq int64
 	var metadata string
+
+	// The two unused columns are the state and the payload.
 	found, err := s.db.Row(ctx, s.findUnprocessed, []any{target, id}, &seq, new(string), new([]byte), &metadata)
 	if err != nil {
 		return err
@@ -90,7 +95,7 @@ func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowfo
 // lockUnleased locks and loads the stored message with the row number seq, without its payload. It returns nil if the
 // row is gone or has an unexpired lease.
 func (s sqlIntakes) lockUnleased(ctx context.Context, seq int64) (*record, error) {
-	const noLeaseToken = ""
+	const noLeaseToken = "" // makes lock_record select only a row without a current lease
 
 	r := &record{seq: seq}
 	found, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, r.lockScanDest()...)

@@ -67,8 +67,8 @@ func (s memoryRetrySource) Claim(
 		e := r.envelope()
 		e.DueAt = r.due
 
-		// The subscriber decodes each claimed message as a SQL row, whose metadata includes a header with the
-		// origin.
+		// The subscriber decodes each claimed message as a SQL row, whose metadata includes r.origin as a
+		// header.
 		e.Message.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
 		claimed = append(claimed, outboxstore.Claimed{
@@ -109,8 +109,9 @@ func (s memoryRetrySource) claimableRetries(now time.Time) (claimable []*memoryR
 		}
 
 		// If another delivery has processed or accepted the message, its retry only holds up its ordering key. Such
-		// a retry is claimed before it is due, so that it is skipped as a duplicate and deleted. More claims than
-		// failures mean that a claim has already ended without removing it, and it then waits for its due time.
+		// a retry is claimed before it is due, so that it is skipped as a duplicate and deleted. If r.claims exceeds
+		// r.attempts, the count of failures, an earlier claim has ended without deleting the retry. The retry then
+		// waits for its due time.
 		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
 			s.retries.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted()
 		due := !r.due.After(now) || earlyDuplicate

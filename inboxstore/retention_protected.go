@@ -17,8 +17,8 @@ import (
 // changed its ID. The purge's statement cannot see that, so the purge inserts those rows again before it commits.
 //
 // Such an inbox row is called protected. A copy is a stored row whose ID differs from an ID under which its message
-// is deduplicated, so only copies protect rows. A series is the sequence of Purge calls that ends with a chunk
-// below the limit.
+// is deduplicated, so only copies protect rows. A series is a sequence of Purge calls. It ends with the call that
+// deletes fewer rows than its limit.
 
 // protectedKeys returns the inbox rows that must outlive r. For each other ID under which r is deduplicated, those
 // are the handler's row and the dead hook's row. A purge of such a row does not delete r, because the IDs differ, so
@@ -102,6 +102,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 // hasStoredMessages reports whether the consumer of one of the keys has a stored message. For a dead hook's key, that
 // is the consumer to which the hook belongs. The check saves the costlier readProtected.
 func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) (bool, error) {
+	// stmtListQueues lists the queues that have stored messages. A queue belongs to one consumer.
 	queues, err := queryConsumers(ctx, s.db, stmtListQueues)
 	if err != nil {
 		return false, err
@@ -137,8 +138,8 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil
 	}
 
-	// The statement copies needs the index of migration 5. list_copies works without it, but reads all dead and
-	// retrying rows.
+	// Both statements return the queue, ID and metadata of each dead or retrying copy. listCopiesIndexed needs the
+	// index of migration 5. listCopies works without it, but reads all dead and retrying rows.
 	indexed, err := s.db.HasOptionalIndexes(ctx)
 	if err != nil {
 		return nil, err

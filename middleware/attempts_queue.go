@@ -20,6 +20,7 @@ import (
 //     messages are its lane.
 //   - The backlog consists of the messages without an ordering key that a pause has moved from one subscription to
 //     the inbox. They share a generated key, so that later messages do not overtake them.
+//   - A stored copy is a row in the retry queue for a message that the broker has now delivered again.
 //   - To name a row is to choose the ID and key under which a message is stored; see [identity.Strategy].
 
 // Postponer is a retry queue: it stores failed messages until their delayed retry is due. It is an
@@ -74,8 +75,8 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 		key, behindBacklog = q.refreshBacklog()
 	}
 
-	// AckIfStoredUnchanged is set for a redelivery from a subscriber that orders by key. If the inbox already stores that
-	// message, later messages may have run, so it must not run now. It needs the lookup even without an ordering key.
+	// The lookup is the call of Postponer.Behind. With AckIfStoredUnchanged, it must also find out whether the inbox
+	// already stores this message, so it is needed even without an ordering key.
 	needsLookup := key != "" || d.AckIfStoredUnchanged
 	if !needsLookup || !q.canStore() || q.summaryRulesOut(key) {
 		return false, nil
@@ -84,7 +85,8 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 		q.ackDelayStart = time.Now()
 	}
 
-	usesSubscriptionKey := q.policy.keepsOrderInRetryQueue && key == d.Ordering.DefaultKey // the application has set no ordering key
+	// An ordered subscription gives its DefaultKey to the messages for which the application has set no ordering key.
+	usesSubscriptionKey := q.policy.keepsOrderInRetryQueue && key == d.Ordering.DefaultKey
 
 	// A log line about ordering keys would confuse an application that has set none.
 	outageLine := logOrderingLookupFailed
@@ -92,11 +94,11 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 		outageLine = logDatabaseUnavailable
 	}
 
-	// If the stored copy of a redelivered message is first in its lane, nothing blocks the redelivery. AckIfStoredFirst acks
-	// it nevertheless, so that the copy waits out its full backoff.
+	// If no earlier message precedes the stored copy, nothing blocks the redelivery. AckIfStoredFirst acks the
+	// redelivery nevertheless, so that the copy waits out its full backoff.
 	//
-	// Refuse makes a blocked message wait unacked instead of being stored. The subscription asks for that with
-	// Hold.Unacked. It applies only to the keys that the subscription provides: its own key, or a Kafka record's key.
+	// FailIfBlocked makes a blocked message wait unacked instead of being stored. The subscription asks for that with
+	// LeavesUnacked, which applies only to the keys that the subscription provides: DefaultKey, or a Kafka record's key.
 	hasRecordKey := q.record.Details.RecordKeys.Record != ""
 	opts := delivery.BehindOptions{
 		AckIfStoredFirst: q.policy.keepsOrderInRetryQueue || behindBacklog || d.AckIfStoredFirst,
@@ -107,7 +109,7 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 
 	if stored {
 		// If a whole topic or partition waits in the inbox, every later message is stored too. Delaying the ack keeps
-		// the broker's backlog from moving into the database.
+		// the broker's remaining messages from moving into the database.
 		if usesSubscriptionKey || behindBacklog || q.waitsForWholeTopic() {
 			q.ackDelayKey = key
 		}
@@ -121,7 +123,7 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 
 // storeOrWait looks for earlier messages with the ordering key, until the message is either stored or free to run.
 // The delivery waits unacked while the database is unavailable, which is logged as line. It also waits while the
-// message's row is leased, or while the message is blocked and opts.Refuse forbids storing it.
+// message's row is leased, or while the message is blocked and opts.FailIfBlocked forbids storing it.
 func (q *queuer) storeOrWait(key string, opts delivery.BehindOptions, line logline.Error) (stored bool, _ error) {
 	var named *identity.Record
 	tryStore := func() (err error) {
@@ -154,7 +156,8 @@ func (q *queuer) storeOrWait(key string, opts delivery.BehindOptions, line logli
 		case holdInterrupted:
 			return stored, errBlocked
 		case holdDelaysOthers:
-			// Without Refuse, the delivery has waited for its own leased row, so storing it cannot end the wait.
+			// Without FailIfBlocked, the cause of the wait is the lease on the message's stored copy. Storing the
+			// message cannot end that wait, so the delivery is nacked.
 			if !opts.FailIfBlocked {
 				return stored, errBlocked
 			}
@@ -168,14 +171,13 @@ func (q *queuer) storeOrWait(key string, opts delivery.BehindOptions, line logli
 // its ordering key have been processed.
 const blockedPollInterval = 250 * time.Millisecond
 
-// errBlocked causes the nack of a message that has stayed unacked for as long as allowed, while
-// waiting for an earlier message with its ordering key. It applies to subscriptions that do
-// not move waiting messages to the retry queue, and to the copy of a leased row.
+// errBlocked causes the nack of a message that can wait unacked no longer. The message has waited either for an earlier
+// message with its ordering key, or for the end of the lease on its stored copy.
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
 // tryStoreBehind stores the message if it is blocked. Naming the message's row can run the application's middlewares,
 // so tryStoreBehind first checks whether the message is blocked, and names the row only then. It needs no such check if
-// the message's key is already final, or if opts.Refuse forbids storing the message.
+// the message's key is already final, or if opts.FailIfBlocked forbids storing the message.
 //
 // named is the record that an earlier call has named, or nil. tryStoreBehind returns it for the next call, so that the
 // row is named only once.
@@ -212,7 +214,8 @@ func (q *queuer) tryStoreBehind(
 
 // storeBehind calls [Postponer.Behind] for r with the ordering key key, and reports whether the delivery can be acked.
 // If the message must run although the retry queue has a copy of it, storeBehind sets q.storedCopyID for
-// deleteStoredCopy.
+// deleteStoredCopy. If the message was processed under the consumer's former name, storeBehind reports a duplicate
+// and deletes the stored row again.
 func (q *queuer) storeBehind(
 	ctx context.Context,
 	r identity.Record,
@@ -224,8 +227,7 @@ func (q *queuer) storeBehind(
 		q.storedCopyID = r.Key.MessageID
 	}
 
-	// Behind looks for duplicates only under the consumer's current name. If the message was processed
-	// under its former name, delete the copy that was just stored.
+	// Behind looks for duplicates only under the consumer's current name, so the former name is checked here.
 	if stored && r.Delivery.SeenUnderFormerName != nil && q.isKnownDuplicate(ctx, idOnlyKey(r.MessageKey())) {
 		reportDuplicate(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
 		q.writer.deleteRetryRow(r.Key)
@@ -277,7 +279,8 @@ func (q *queuer) summaryRulesOut(key string) bool {
 	return q.summaries.RulesOut(d.Ordering.ArrivedAt, now, id, key, partition)
 }
 
-// queryLane returns the messages that the inbox stores under an ordering key. ok is false if they are unknown.
+// queryLane describes the messages that the inbox stores under an ordering key. ok is false if the store lacks that
+// query, or if the query fails.
 func (q *queuer) queryLane(ctx context.Context, key string, details delivery.Details) (lane delivery.Lane, ok bool) {
 	if q.lanes == nil {
 		return lane, false
@@ -303,8 +306,8 @@ func (q *queuer) waitsForWholeTopic() bool {
 	return ok && lane.UsesSharedKey
 }
 
-// refreshBacklog returns the ordering key of the messages that a pause has moved from the subscription to the inbox.
-// If none is left, it records that, so that later deliveries skip this query.
+// refreshBacklog queries whether the backlog still has messages, and if so returns their ordering key. Otherwise it
+// clears the backlog's pending flag, so that later deliveries skip this query.
 //
 // If the query fails, the backlog counts as pending, so that the message cannot overtake it.
 func (q *queuer) refreshBacklog() (key string, pending bool) {
@@ -362,6 +365,7 @@ func (q *queuer) storePaused() bool {
 		return false
 	}
 
+	// Unlike storeBehind, writeBehind does not check the consumer's former name. The lookup in isKnown covers that name.
 	var stored bool
 	err = q.holder.retryWhileRowLeased(func() (err error) {
 		q.withForcedStoreSlot(q.ctx, func() {
@@ -414,8 +418,8 @@ func (q *queuer) withForcedStoreSlot(ctx context.Context, query func()) {
 
 // delayAck delays the ack of a message that was just stored in the retry queue. It waits until the
 // inbox has processed all messages with the same ordering key, for at most the subscription's
-// AckDelay. This keeps the broker's backlog from moving into the database. Ending the wait early is
-// safe, because the message is already stored.
+// AckDelay. This keeps the broker's remaining messages from moving into the database. Ending the wait
+// early is safe, because the message is already stored.
 func (q *queuer) delayAck() {
 	const (
 		minPoll = 5 * time.Millisecond

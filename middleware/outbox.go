@@ -94,9 +94,8 @@ func insertOutput(ctx context.Context, outbox Stager, produced []*message.Messag
 
 	// WithoutDelay keeps the outgoing messages from inheriting a delay from the context of the incoming message.
 	//
-	// MarkIfUncommitted only classifies the insert's error. The handler has returned nil, but it may have left the
-	// transaction unusable, for example by ignoring a failed statement. Such a handler has often found its work
-	// already done, so MarkIfUncommitted marks the error to keep the dead hook from compensating for that work. Any other
-	// error, such as that of an invalid outgoing message, is returned unchanged.
+	// The insert can fail because the handler has left the transaction unusable, for example by ignoring a failed
+	// statement. That handler has still reported success, so MarkIfUncommitted keeps the dead hook from compensating
+	// for its work.
 	return pipeline.MarkIfUncommitted(outbox.Stage(output.WithoutDelay(ctx), topic, produced...))
 }

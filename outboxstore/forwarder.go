@@ -155,7 +155,8 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	f.eachPublisher, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
 
-	// work is the unit of work of the store behind source, or nil if there is none. Validate fails for nil.
+	// work is the unit of work of the store behind source, or nil if there is none. Validate returns an error for nil,
+	// which guards the call of Dialect. The errorSaver stores publish errors for the lists of failures.
 	work := activity.WorkOf(source)
 	f.isSQLOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
 	f.errorSaver = newPublishErrorSaver(work, cfg.Logger)
@@ -254,13 +255,13 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		renewErr = errors.Join(renewErr, s.renewIfDue(ctx))
 
 		// A cancellation of ctx takes effect between messages, and does not interrupt a publish call. The result is
-		// not needed: after a failure, the later rows of the lane are no longer queued, so this loop skips them.
+		// not needed: after a failure, the later rows of that ordering key are no longer queued, and are skipped.
 		lane := laneOfFirst(rows[i:])
 		s.publishFirst(context.WithoutCancel(ctx), lane)
 	}
 
-	// No further publish can show whether the message or the broker caused an unclassified error, so decide those
-	// failures now. Then release the rows that were not tried, and write all results.
+	// An unclassified error stays undecided until another publish shows whether the message or the broker caused it.
+	// No publish follows, so decide those failures now. Then release the rows that were not tried, and write all results.
 	s.resolveUndecided()
 	s.releaseRemaining()
 	flushErr := s.flush(ctx)

@@ -162,7 +162,7 @@ var logFilterIgnored = logline.Info{
 	Remedy:  "If the Source wraps a store, pass the context of Claim to that store. Otherwise use a separate outbox for each publisher.",
 }
 
-// adaptLogLine returns the event and message of an outbox log line as s logs them.
+// adaptLogLine returns the event and message of an outbox log line with s.logPrefix in place of "Outbox".
 //
 // # Deliveries from the inbox table
 //

@@ -51,13 +51,13 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 		}
 	}
 
-	// The consumer has a former name, but the store cannot record a rename.
 	if p.hasInbox && p.formerName != "" && store.renames == nil {
 		add(logNoFormerNames, nil)
 	}
 
-	// These three warnings concern stored messages: the store cannot deliver them, EnableAccepted turns them off
-	// although Retry.Pauses needs them, or the store has no retry queue for them.
+	// Delayed retries and replays are delivered from the inbox. The next three warnings say why that cannot work: the
+	// store cannot deliver messages, EnableAccepted is off although Retry.Pauses needs it, or the store has no retry
+	// queue.
 	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
 	needsDeliveryFromStore := p.hasInbox && !acceptedOff && !p.transport.ReadsInbox
 	if needsDeliveryFromStore && store.acceptor == nil {
@@ -100,15 +100,15 @@ func (p *plan) addOrderingNotices(add addNotice) {
 		add(logQueueBlocks, nil)
 	}
 
-	// Concurrent deliveries lose the order, unless the broker (Grouped) or the subscriber (ordersByKey) keeps related
-	// messages in sequence.
+	// Concurrent deliveries lose the order, unless the broker (OrdersMessageGroups) or the subscriber (ordersByKey)
+	// keeps related messages in sequence.
 	if ordered && t.Concurrent && !t.OrdersMessageGroups && !p.ordersByKey {
 		add(logOrderedButConcurrent, nil)
 	}
 
-	// The subscriber of package kafka (Described) learns the handler's ordering from the context of Subscribe, and
-	// then reports that it orders records. If that report is missing, a wrapper has replaced the context, and the
-	// subscriber ignores the ordering settings.
+	// The subscriber of package kafka (StatesOwnProperties) learns the handler's ordering from the context of
+	// Subscribe, and then reports that it orders records. If that report is missing, a wrapper has replaced the
+	// context, and the subscriber ignores the ordering settings.
 	missedHandshake := t.StatesOwnProperties && !t.OrdersRecordsByKey
 	if missedHandshake && (hasOrderingKey || p.ordersPartitions()) {
 		add(logOrderedButConcurrent, watermill.LogFields{
@@ -291,6 +291,8 @@ func (p *plan) mayReorderByDefault() bool {
 	return mayBeOrdered && usesDefaults
 }
 
+// hasOneInFlightPerPartition reports whether each partition delivers one message at a time, so that the number of
+// partitions limits the size of a batch.
 func (p *plan) hasOneInFlightPerPartition() bool {
 	return p.transport.Partitioned || (p.transport.OrdersRecordsByKey && p.ordersPartitions())
 }
@@ -301,7 +303,7 @@ const maxSubscriptions = 2000
 
 // fewInFlightFields returns the fields of logFewInFlight, with the remedy that fits the subscriber.
 func (p *plan) fewInFlightFields() watermill.LogFields {
-	// enough is the in-flight limit that the remedy recommends. It is a multiple of the size, so that further
+	// enough is the in-flight limit that the remedy recommends. It is a multiple of the batch size, so that further
 	// messages can arrive while one transaction runs.
 	enough := 4 * p.batchSize
 	setting := "SubscriberConfig.Batch"

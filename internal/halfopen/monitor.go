@@ -14,17 +14,17 @@
 //   - After about 30 s, any other call fails. That time doubles for an hour after each failure,
 //     unless a checkout or BEGIN has also gone unanswered.
 //
-// If the list is inconclusive, a call on a second connection must also go unanswered. This applies to
-// Galera, multi-primary Group Replication and standbys, and can apply to [Opaque] calls. A call that
-// is judged by such evidence is not evidence for other calls.
+// If the list of sessions is inconclusive, a call fails only after a call on a second connection has
+// also gone unanswered. This applies to Galera, multi-primary Group Replication and standbys, and can
+// apply to [Opaque] calls. A call that fails in this way does not count as the second call for others.
 //
 // With database/sql, a slow statement is interrupted about 30 s after the transaction's context is
 // canceled.
 //
 // With lib/pq, a prepared query outside a transaction is canceled after 10 s and repeated once. Its
-// connection can stay in use until the proxy closes it. Pool.CloseEnded limits that, and also closes
-// connections to another server. It cannot do so behind a pooler, or while the server process lives.
-// idle_session_timeout ends such a process.
+// connection can stay in use until the proxy closes it. Pool.CloseEnded frees such connections sooner,
+// and also closes connections to another server. It cannot do so behind a pooler, or while the
+// connection's server process lives. PostgreSQL's idle_session_timeout ends such a process.
 package halfopen
 
 import (
@@ -66,14 +66,15 @@ type Monitored interface {
 	Monitor() *Monitor
 }
 
-// Monitor holds the state that the watches of one pool share.
+// Monitor holds the state that the watches of one pool share. A fault is a connection that was found half open. The
+// pool is starved while every checkout times out, and stuck if the server's sessions do not explain that.
 type Monitor struct {
 	pool             Pool
 	server           Server
 	blockedCalls     atomic.Int32              // calls that are waiting on a half-open connection
 	watches          atomic.Int32              // connections that have a watch
 	starvedSince     atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
-	stuckSince       atomic.Pointer[time.Time] // the value of starvedSince for which the server showed no cause
+	stuckSince       atomic.Pointer[time.Time] // the value of starvedSince when the pool was found stuck
 	isDiscardingIdle atomic.Bool               // Report is closing the idle connections
 
 	checkMu     sync.Mutex // guards latestCheck, and is held during its query
@@ -161,7 +162,7 @@ func (m *Monitor) hadFaultSince(t time.Time) bool {
 // defaultCallTimeout is the result of [Monitor.callTimeout] without an extension: 30 seconds.
 func defaultCallTimeout() time.Duration { return 6 * Interval }
 
-// callTimeout returns how long to wait for a statement that the server does not list.
+// callTimeout returns how long to wait for an overdue statement that the server's list of sessions does not show.
 func (m *Monitor) callTimeout() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,7 +19,7 @@ type Receipt struct {
 	MayRepeat   bool        // the message may have been acked before, and the broker cannot tell
 	Nacked      bool        // this process has delivered the message before
 	Slot        Slot        // the message's place in the in-flight limit; may be nil
-	Arrived     time.Time   // when the message entered the subscriber's backlog in memory
+	Arrived     time.Time   // when the message entered the subscriber's buffer in memory
 }
 
 // Unreadable describes a message that its subscriber cannot decode. The field Original is passed to the function from
@@ -30,8 +30,8 @@ type Unreadable delivery.Unreadable
 // Slot is a message's place in the subscriber's in-flight limit. Modules implement it, so it cannot gain a method.
 type Slot = delivery.Slot
 
-// ContextLayers is the storage for a message's context. A subscriber makes it a field of its own state for
-// the delivery, which saves allocations.
+// ContextLayers holds the two nested contexts that carry a message's [Record] and [Receipt]. A subscriber makes it a
+// field of its own state for the delivery, which saves allocations.
 type ContextLayers struct {
 	record  introspect.RecordContext
 	receipt delivery.BrokerInfoContext

@@ -25,7 +25,7 @@ const (
 
 	// channelName and the payload format are shared with other releases, so they must not change. A
 	// payload is a space-separated list of queue tokens. An empty payload means all queues. Receivers
-	// ignore unknown tokens, such as the reports of a [Standby] in earlier releases.
+	// ignore unknown tokens, so earlier releases ignore the reports of a [Standby].
 	channelName = "watermill_inbox"
 
 	statementTimeout = 5 * time.Second
@@ -78,7 +78,7 @@ type Notifier struct {
 	unsupported   atomic.Bool // the server has no NOTIFY, or this role may not use it
 
 	mu             sync.RWMutex
-	localWatchers  map[<-chan struct{}]int // the number of watchers by Watcher.Local
+	localWatchers  map[<-chan struct{}]int // the number of watchers that have each channel as Watcher.Local
 	startupWaitEnd time.Time
 	awaitedTokens  map[string]bool // the tokens for which a caller has waited
 }
@@ -100,9 +100,9 @@ func New(cfg Config) *Notifier {
 // The notification keeps the values of ctx, because the pool's hooks may require them. Canceling ctx
 // has no effect.
 //
-// Other calls never wait, so their notifications can be lost if the program exits immediately. The
-// sender and the receiver can each delay a wake-up by 50 ms. In a queue that was just claimed, a
-// backdated or replayed message can take about a second longer.
+// All other calls return without waiting, so their notifications can be lost if the program exits
+// immediately. The sender and the receiver can each delay a wake-up by 50 ms. A backdated or replayed
+// message can be due before the queue's mark, and then waits about a second for the next full claim.
 func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	if n == nil || len(queues) == 0 || n.unsupported.Load() {
 		return

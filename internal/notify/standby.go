@@ -44,7 +44,7 @@ type Standby struct {
 	mu               sync.Mutex
 	sendReport       func(report string) // nil if notifications are off
 	misses           int                 // notifications since the last claim with rows
-	peerReportedLast bool
+	peerReportedLast bool                // another watcher has sent the latest report of a claim
 
 	busyUntil, skipUntil            time.Time // the end of a peer's busy report, and of this watcher's skipping
 	lastClaimReport, lastBusyReport time.Time
@@ -56,7 +56,8 @@ func NewStandby(group string) *Standby {
 	return &Standby{group: hash(group), id: fmt.Sprintf("%016x", rand.Uint64())}
 }
 
-// sendReportsThrough makes s send its reports through n, for the queue with the given token.
+// sendReportsThrough makes s send its reports through n, for the queue with the given token. The reports are merged
+// and sent in the background, or dropped if the server does not allow NOTIFY.
 func (s *Standby) sendReportsThrough(ctx context.Context, n *Notifier, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,8 +68,9 @@ func (s *Standby) sendReportsThrough(ctx context.Context, n *Notifier, token str
 	}
 }
 
-// sendReports sends the reports in notifications of at most maxTokens/3, because a report is three times as long as a
-// token and a payload's size is limited. If the coalescer has overflowed, reports is empty, and nothing is sent.
+// sendReports sends at most maxTokens/3 reports per notification, because a report is three times as long as a
+// token and a payload's size is limited. If more than maxTokens reports were waiting, reports is empty, and nothing
+// is sent.
 func (n *Notifier) sendReports(ctx context.Context, reports []string) {
 	for chunk := range slices.Chunk(reports, maxTokens/3) {
 		n.send(ctx, chunk)

@@ -17,7 +17,7 @@ const decompressedFetchBytes = maxDecompressedBytes / 4
 
 var errBufferFull = errors.New("the buffer of decompressed records is full")
 
-// limitedDecompressor rejects batches while the buffer is full. franz-go then keeps the partition's earlier
+// limitedDecompressor rejects batches while the client's buffer is full. franz-go then keeps the partition's earlier
 // batches, and fetches the others again.
 //
 // It wraps franz-go's default decompressor, inner. Rejecting is only the last resort: [member.poll] also lowers the

@@ -50,7 +50,7 @@ func (l *slot) requestSlot() (granted <-chan struct{}) {
 
 	l.granted = make(chan struct{})
 
-	deliveryEnded := l.record.slot != l
+	deliveryEnded := l.record.slot != l // a record refers only to the slot of its running delivery
 
 	// A delivery that still holds its slot can continue immediately. So can a delivery that was already acked or
 	// nacked: it must not take a slot, because nothing would vacate that slot again.
@@ -59,7 +59,7 @@ func (l *slot) requestSlot() (granted <-chan struct{}) {
 		return l.granted
 	}
 
-	// A stopped partition gets no slot. Its channel stays open, and Resume returns false.
+	// A stopped partition gets no slot. l.granted then stays open, and Resume returns false.
 	if !l.record.partition.isStopped() {
 		l.scheduler.awaitingSlot = append(l.scheduler.awaitingSlot, l)
 		l.scheduler.grantFreeSlot()
@@ -83,6 +83,7 @@ func (l *slot) Stall() bool {
 		return false
 	}
 
+	// The scheduler starts no record of a stalled partition, and clears stalledBy when this delivery ends.
 	p.stalledBy = l
 	l.vacate()
 	return true

@@ -45,7 +45,8 @@ const propertyPrefix = "amqp."
 const maxHeaderBytes = 124 << 10
 
 // maxPropertyBytes is the space, in bytes, that is reserved for a message's AMQP properties in the frame
-// that they share with its headers.
+// that they share with its headers. The publisher adds it to maxHeaderBytes to get the frame size that fits every
+// valid message.
 const maxPropertyBytes = 4 << 10
 
 // maxHeaderCount is the maximum number of headers. The driver closes the connection if it receives a
@@ -79,7 +80,7 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 				return amqp.Publishing{}, err
 			}
 		case historyHeaders[key]:
-			// The history of a received message does not apply to the new message.
+			// These headers describe the past deliveries of a received message, so the new message omits them.
 		case routingHeaders[key]:
 			return amqp.Publishing{}, fmt.Errorf("%w: the metadata key %s is reserved by RabbitMQ for a list of routing keys; rename the key",
 				ErrInvalid, key)

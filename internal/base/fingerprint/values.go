@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// This file replaces the numbers and IDs in an error with placeholders. That is the first version of the
-// fingerprint, so its results must not change; see Matches.
+// This file replaces the numbers and IDs in an error's text with placeholders, so that similar errors get the same
+// fingerprint. The result is also the whole fingerprint of the first version, so it must not change; see Matches.
 
 // replaceValues replaces each number and ID with #. It appends the unsigned three-digit numbers
 // among them to codes. The text that it returns must not change between releases; see [Matches].

@@ -72,9 +72,9 @@ func NewCache(source Source) *Cache {
 // Last returns the latest snapshot without a query.
 func (c *Cache) Last() *Snapshot { return c.last.Load() }
 
-// Expire makes the next check of every cache in this process query its store. It also records the time in c.
-// [Cache.MayStart] normally lets a delivery start for a few seconds after a pause, but not on the basis of a snapshot
-// from before that time.
+// Expire makes the next check of every cache in this process query its store. It also sets c.expiredAt for
+// [Cache.MayStart]. That method normally lets a paused consumer's delivery start if the consumer was seen running a few
+// seconds ago, but it ignores what was seen before c.expiredAt.
 //
 // The router calls Expire when a renamed consumer is paused under its former name. That pause may just have been copied
 // to the new name, and no handler may start before the router has read it.
@@ -85,7 +85,7 @@ func (c *Cache) Expire() {
 }
 
 // FreshSnapshot returns a fresh snapshot, and queries the store if it has none. If the query fails,
-// Current returns the previous snapshot and the error.
+// it returns the previous snapshot and the error.
 func (c *Cache) FreshSnapshot(ctx context.Context) (*Snapshot, error) {
 	return c.refresh(ctx, (*Snapshot).Fresh)
 }
@@ -147,8 +147,8 @@ func (c *Cache) queryAndStore(ctx context.Context) (*Snapshot, error) {
 }
 
 // storeIfNewest makes next the cache's latest snapshot, and returns it. If a query that began later has already
-// finished, storeIfNewest keeps and returns that query's snapshot instead. Queries can overlap, because [Cache.PausedInTransaction]
-// does not take the semaphore.
+// finished, storeIfNewest keeps and returns that query's snapshot instead. Queries can overlap, because
+// [Cache.PausedInTransaction] does not take the semaphore.
 func (c *Cache) storeIfNewest(next *Snapshot) *Snapshot {
 	next.lastRunningAt = make(map[string]time.Time, len(next.Names))
 

@@ -14,7 +14,10 @@ import (
 //
 //   - A full claim reads all due times of the rows without an ordering key. Other claims start near the mark, the due
 //     time that earlier claims have reached.
-//   - A search finds the ordering keys that have a claimable row. A cooldown is the wait after a slow search.
+//   - A search finds the ordering keys that have a claimable row. The key mark is the row number at which a search
+//     begins; see [keyMark].
+//
+// A cooldown is the wait after a slow search or a slow full claim.
 
 const (
 	// cheapSearchLimit is the duration below which a search for ordering keys needs no cooldown.
@@ -25,12 +28,11 @@ const (
 
 // FilterScan is the scan position of the claims that use one topic filter.
 //
-// A search for selected rows may read all excluded rows, in particular without the indexes of
-// migration 5, and an outage of another forwarder's broker can leave many of those. Such searches
-// therefore run less often the longer they take.
-// Between them, a claim reads only these rows:
+// A query for the selected rows may read all excluded rows, in particular without the indexes of
+// migration 5, and an outage of another forwarder's broker can leave many of those. Full claims and
+// searches therefore run less often the longer they take. Between them, a claim reads only these rows:
 //
-//   - Rows without an ordering key that became due since the last search.
+//   - Rows without an ordering key that are due near or after the mark.
 //   - The rows of queued ordering keys. A key is queued when a search finds it, and when this
 //     process appends or finishes one of its rows.
 type FilterScan struct {
@@ -41,7 +43,7 @@ type FilterScan struct {
 	mu                     sync.Mutex
 	dueMark                int64           // where the next claim resumes, in microseconds; 0 forces a full claim
 	rewoundTo              int64           // the earliest due time passed to Rewind since the last claim began
-	nextFullAt             time.Time       // when the next claim searches all due times and expired leases
+	nextFullAt             time.Time       // when the next full claim is due
 	mayHaveLeftKeylessRows bool            // keyed rows filled the last full claim, so it may have left rows without a key
 	searchAt               time.Time       // the time of the last search for ordering keys, unless inCooldown is set
 	inCooldown             bool            // searchAt is the end of a cooldown, before which no claim searches
@@ -55,7 +57,7 @@ type FilterScan struct {
 // FilterPosition holds the parameters of one claim with a topic filter.
 type FilterPosition struct {
 	From     int64    // earliest due time of rows without an ordering key
-	Full     bool     // search all due times and expired leases
+	Full     bool     // read all due times and expired leases
 	Search   bool     // search for ordering keys
 	AfterKey string   // that search resumes after this key
 	KeysFrom int64    // that search skips the rows below this sequence number; see [keyMark]
@@ -180,6 +182,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 	s.dueMark = min(s.dueMark, s.rewoundTo) // rows may have been added or released while the claim ran
 	s.keyMark.recordHighestClaimed(r.Rows)
 
+	// A search that began or ended in the middle has not covered all keys, so another claim may find more.
 	searchWasPartial := false
 	if p.Search {
 		s.finishSearch(p, r, now)
@@ -235,7 +238,7 @@ func (s *FilterScan) EnqueueKeys(keys []string) {
 }
 
 // Rewind makes the next claim include the rows without an ordering key that have the given due
-// time. If due is 0, that claim searches all due times and expired leases, and the key mark is dropped too.
+// time. If due is 0, that claim is a full claim, and the key mark is dropped too.
 func (s *FilterScan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,8 +257,8 @@ func (s *FilterScan) rewindKeys(seq int64) {
 	s.keyMark.rewind(seq)
 }
 
-// Restart makes the next claim search all rows. It drops both marks and ends any cooldown. Setting rewoundTo keeps a
-// running claim from restoring the mark in Finish.
+// Restart makes the next claim a full claim that also searches. It drops both marks, and ends any cooldown by moving
+// searchAt into the past. Setting rewoundTo keeps a running claim from restoring dueMark in Finish.
 func (s *FilterScan) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

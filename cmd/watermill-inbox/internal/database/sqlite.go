@@ -55,8 +55,8 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 // fileMode matches the mode parameter of a SQLite DSN.
 var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 
-// withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an
-// empty database. Read-only and in-memory modes are preserved.
+// withoutCreate returns the address with a mode that keeps SQLite from creating the file, because a mistyped path would
+// look like an empty database. A read-only or in-memory address, or that of another database, is unchanged.
 func (a Address) withoutCreate() Address {
 	if a.sqliteFile == "" {
 		return a

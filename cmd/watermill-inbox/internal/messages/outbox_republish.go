@@ -164,12 +164,12 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 		args := []any{
 			string(outboxstore.Forwarded),
 			"", // any consumer
-			"", // any topic; includes applies --topic
+			"", // any topic; s.includes applies --topic
 			"", // any error
 			0,  // any age
 			cursor.At.UnixMicro(),
 			cursor.Seq,
-			outboxstore.MaxPage,
+			outboxstore.MaxPage, // the most rows to read
 		}
 		page, err := optional.Query(ctx, statements, "outbox_finished", args, msgrow.Scan)
 		if err != nil {
@@ -186,8 +186,8 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 
 		cursor = page[len(page)-1]
 
-		// --since was an age. Publication times come from the database's clock, so the start must too. Reading that
-		// clock takes the ID of an existing message, which the first page provides.
+		// If --since was an age, s.earliest is still zero. Publication times come from the database's clock, so
+		// s.earliest must too. Reading that clock takes the ID of an existing message, which the first page provides.
 		if s.earliest.IsZero() {
 			s.earliest = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
 		}

@@ -134,7 +134,8 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 	return result, nil
 }
 
-// waitingStatuses is like withOutboxStatus for waiting inbox rows.
+// waitingStatuses returns the status of each row from Store.ListWaiting, in the same order. It works like
+// withOutboxStatus.
 func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.WaitingRow) ([]rowStatus, error) {
 	now := waitingTime(ctx, db, rows...)
 	found := mapSlice(rows, func(row inboxstore.WaitingRow) inbox.Finding {
@@ -202,7 +203,8 @@ func waitingTime(ctx context.Context, db *database.DB, rows ...inboxstore.Waitin
 
 // readOutboxStatus returns the status of outbox message number seq. Its state is empty if there is no such row.
 func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
-	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1}) // Read would load the payload
+	// Store.Read would load the payload, so List is used. If row seq does not exist, List returns a later row or none.
+	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1})
 	if err != nil {
 		return rowStatus{seq: seq}, err
 	}
