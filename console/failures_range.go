@@ -21,7 +21,8 @@ const maxGroupedRows = 2_000
 // times, although a message may have failed before.
 func (c *console) readFailuresInRange(ctx context.Context, f filter) (found failureGroups, err error) {
 	// The inbox's retrying messages come from its failure records, the rows in the table of failed deliveries. Those
-	// of the outbox are pending rows that have failed, and take two scans: before and after their due time.
+	// of the outbox are pending rows that have failed, and take two scans: before and after their due time. Outbox
+	// messages have no consumer, so a filter by consumer excludes them.
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.inbox {
 			found.inbox, err = c.groupFailuresOfScans(ctx, b, f, (*console).scanFailureRecords)
@@ -37,7 +38,7 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 	}
 
 	// The scans miss outbox messages whose publish errors did not count as attempts, as during a broker outage,
-	// because those errors are in a separate table. A filter by consumer excludes the outbox.
+	// because those errors are in a separate table.
 	if c.outbox != nil && f.Consumer == "" {
 		found.outbox, err = c.withPublishErrors(ctx, found.outbox, f, maxGroupedRows)
 		if err != nil {

@@ -72,7 +72,7 @@ func (c *console) render(
 		"Title":     title,
 		"Access":    a,
 		"Timeout":   c.cfg.Timeout,
-		"Posted":    r.Method == http.MethodPost, // tells the script that this page answers a form
+		"Posted":    r.Method == http.MethodPost, // turns auto-refresh off, because a reload would repeat the action
 		"Root":      rootURL(r),
 		"Link":      c.cfg.Link,
 		"Page":      name,

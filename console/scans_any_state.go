@@ -33,7 +33,7 @@ var anyTabs = map[string]tab{
 	},
 }
 
-// scanAnyState scans the stored messages in any state, highest number first. It examines up to rows messages below
+// scanAnyState scans the stored messages in any state, highest number first. It examines up to limit messages below
 // the number in the cursor of f, and returns those that match its consumer, topic and error filters. end is zero if
 // no messages follow.
 func (*console) scanAnyState(ctx context.Context, b *box, f filter, limit int) (found []row, end cursor, _ error) {
@@ -45,16 +45,17 @@ func (*console) scanAnyState(ctx context.Context, b *box, f filter, limit int) (
 	for _, stored := range listed {
 		r := row{Row: stored}
 
-		// At is the due or finish time. Clear it where it holds neither, so that the list shows no time: if it is the
-		// Unix epoch, and for the saved original of an edited message, which never finished.
+		// At is the due or finish time. Clear it where it holds neither, so that the list shows no time. The purge
+		// sets the finish time of a stripped row to the Unix epoch, and the original of an edited message never
+		// finished.
 		if r.At.Unix() == 0 || r.IsOriginal() {
 			r.At = time.Time{}
 		}
 		found = append(found, r)
 	}
 
-	// A full step means that more rows may follow. The query applies no filter, so the cursor is taken before the
-	// filters remove rows.
+	// If the query has reached its limit, more rows may follow. The next scan must continue after all examined rows, so
+	// the cursor is taken before the filters remove any.
 	if len(found) == limit {
 		end = found[limit-1].cursor()
 	}

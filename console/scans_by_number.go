@@ -17,7 +17,8 @@ import (
 // convert the results to rows and cursors, so that scanInSteps can use them like any other scan.
 
 // byNumberScanIndex is the value of cursor.scanIndex in the cursors of a scan by number. It tells them apart from the
-// cursors of a scan by time, which an earlier release may have put into the Continue form of the same action.
+// cursors of a scan by time, which an earlier release may have put into the Continue form of the same action. That
+// form lets the user resume an action that one request could not finish.
 const byNumberScanIndex = 1
 
 // listToScan returns the list that an action on all matching messages scans. That is the list that the
@@ -31,7 +32,7 @@ const byNumberScanIndex = 1
 //
 // s is the request's search of payloads and metadata, or nil.
 func (o workOrder) listToScan(s *searcher) tab {
-	t, _ := lookupTab(o.box, o.listState)
+	t, _ := lookupTab(o.box, o.listState) // a work order names an existing list
 	scan := &numberScan{workOrder: o, search: s}
 	givesUpRetrying := o.Name == "give-up" && o.listState == "retrying"
 	needsListFilters := o.filter.timeRange.isSet() || s != nil
@@ -120,7 +121,7 @@ func (n *numberScan) scanDead(
 	ctx context.Context, c *console, b *box, f filter, rows int,
 ) (found []row, end cursor, err error) {
 	// The minimum age grows with the time since the confirmation, so it is computed again for each page. That
-	// keeps out the messages that died after the user confirmed.
+	// keeps out the messages that died after the user confirmed. A confirmation time in the future can make it negative.
 	age := max(0, n.workOrder.filterAtConfirmation().minAge)
 
 	// A search applies the age filter itself, after the query. The times of death come from the database's clock,
@@ -206,7 +207,8 @@ func (n *numberScan) deadInOutbox(
 	return found, nil
 }
 
-// completeRow completes r from its envelope, whose metadata counts toward the byte limit of a search.
+// completeRow adds the topic and message ID of e to r. In a search, it also counts the metadata of e toward the byte
+// limit. n.search may be nil.
 func (n *numberScan) completeRow(e outboxstore.Envelope, r msgrow.Row) row {
 	n.search.addMetadataBytes(e.Message.Metadata)
 	r.Topic = e.Topic
@@ -216,9 +218,9 @@ func (n *numberScan) completeRow(e outboxstore.Envelope, r msgrow.Row) row {
 
 // pageEnd returns the cursor after a full page, or the zero cursor if the page is the last.
 //
-// A scan by number ignores the cursor's time. During a deployment, though, the Continue request can reach an
-// earlier release, which resumes its scan by time there. The time is therefore the start of that list within the
-// filter's range, so that such a replica skips no message.
+// A scan by number ignores the cursor's time. During a deployment, though, the Continue request can reach an earlier
+// release, which resumes a scan by time at this cursor. The cursor therefore has the time at which such a scan begins,
+// so that the earlier release skips no message.
 func pageEnd(f filter, page []row, limit int) cursor {
 	if len(page) < limit {
 		return cursor{}

@@ -72,7 +72,7 @@ func sanitize(value string) string {
 	}, strings.ToValidUTF8(value, "�"))
 }
 
-// boxOf reports where Store.Find found a message: "inbox" or "outbox".
+// boxOf reports where Store.Find found a message: "inbox" or "outbox". Only an inbox message has a consumer.
 func boxOf(f inbox.Finding) string {
 	if f.Consumer == "" {
 		return "outbox"
@@ -159,7 +159,7 @@ func formatSize(n int64) string {
 }
 
 // queryString builds a query string from pairs of name and value. It omits empty values, and truncates
-// values that are too long for any search or filter.
+// values that are too long for any search or filter. The result's type keeps html/template from escaping it again.
 func queryString(pairs ...any) template.URL {
 	v := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {

@@ -21,14 +21,15 @@ func withContextDelay(ctx context.Context, envelopes []outboxstore.Envelope) []o
 	envelopes = slices.Clone(envelopes)
 	for i, e := range envelopes {
 		if e.Message == nil {
-			continue
+			continue // the validation rejects this envelope
 		}
 
 		if _, hasDelay := output.Delay(e.Message.Context()); !hasDelay {
 			msg := e.Message.Copy()
 			msg.SetContext(ctx)
 
-			// The row options live in the message's context, which the copy does not share, so they are set again.
+			// A message that was built from a stored row has that row's options, such as its due time, in its context.
+			// The copy has another context, so they are set again.
 			delivery.SetRowOptions(msg, delivery.RowOptionsOf(e.Message))
 			envelopes[i].Message = msg
 		}

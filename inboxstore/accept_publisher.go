@@ -77,7 +77,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		for i, consumer := range consumers {
 			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
 
-			// The message was delivered by the inbox, and still carries the idempotency key of its stored row. The
+			// A message that the inbox has delivered still carries the idempotency key of its stored row. The
 			// application has not set that key for this publish, so it must not make the new message a duplicate.
 			if delivery.OptionsOf(msg).KeyInherited {
 				envelopes[i].IdempotencyKey = ""
@@ -117,8 +117,8 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 	}
 
 	// A handler that publishes without passing on its context loses its transaction, so Accept has failed above.
-	// Report recognizes that error and logs context_lost. It returns true only if the check is in a dry run, which
-	// commits the message separately instead of rejecting it.
+	// LogIfLost recognizes that error and logs context_lost. It returns true only under [uow.DryRun], where the message
+	// must be committed separately instead of rejected.
 	if lostcontext.LogIfLost(ctx, work, err) {
 		ctx, cancel := lostcontext.ForSeparateCommit(ctx)
 		defer cancel()

@@ -51,6 +51,8 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (r
 			return nil
 		}
 
+		// has_former looks for a processed or accepted inbox row of the former name that is older than the marker. It
+		// reads at most 10 rows, and also returns true if there may be more.
 		_, err := s.db.Row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &rowsMayRemain)
 		return err
 	})
@@ -68,8 +70,8 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (r
 }
 
 // insertRenameMarker records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It
-// does nothing if that row exists. Otherwise it also copies the former name's pause, and its record that a middleware
-// splits messages, because both must keep applying under the new name.
+// does nothing if that row exists. Otherwise it also copies the former name's pause and split marker (the record that
+// a middleware splits messages), because both must keep applying under the new name.
 func (s *sqlDedup) insertRenameMarker(ctx context.Context, consumer, former string) error {
 	markerState, err := s.inboxState(ctx, consumer, rowformat.RenameMarker)
 	if err != nil {
@@ -112,7 +114,7 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 }
 
 // seenFormerly implements [Store.SeenFormerly]. It tries a query without a transaction first. It repeats the lookup
-// with readState if that query is unsupported or must be retried, or if the result depends on the row's state.
+// in a transaction if that query is unsupported or must be retried, or if the result depends on the row's state.
 func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former string) (seen bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
@@ -143,7 +145,8 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	return seen, nil
 }
 
-// formerArgs returns the arguments of the statement find_former.
+// formerArgs returns the arguments of the statement find_former. That statement returns a row if the former name has a
+// processed or accepted inbox row that predates the rename, and has the message ID or idempotency key of key.
 func formerArgs(key inbox.Key, former string) []any {
 	return []any{key.Consumer, rowformat.RenameMarker, former, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
@@ -151,7 +154,7 @@ func formerArgs(key inbox.Key, former string) []any {
 // findFormer is like sqlDedup.find, but searches the rows that a consumer wrote under its former name
 // before the rename.
 func (s *sqlDedup) findFormer(ctx context.Context, key inbox.Key, former string) (state, id string, err error) {
-	// find_former shows only that a processed or accepted row predates the rename. find then reads its state and ID.
+	// find_former shows only that such a row exists. find then reads its state and ID.
 	found, err := s.db.Row(ctx, "find_former", formerArgs(key, former), new(int))
 	if err != nil {
 		return "", "", err

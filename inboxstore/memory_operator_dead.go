@@ -16,8 +16,7 @@ import (
 // by which operators refer to it. Unlike Cancel, these commands take effect immediately, and are not part of the
 // caller's transaction.
 
-// matches reports whether a message matches the filter. text is its last error, and at is the time of its death
-// or last failure.
+// matches reports whether a message matches the filter. at is the time of its death or last failure.
 func (f *DeadFilter) matches(consumer, topic, lastError string, at time.Time) bool {
 	return (f.Consumer == "" || f.Consumer == consumer) &&
 		(f.Topic == "" || f.Topic == topic) &&
@@ -197,6 +196,7 @@ func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
 	return m.operator.readEdited(seq)
 }
 
+// readEdited returns a copy of the original that editDead has saved under the number seq, or ErrNoRow.
 func (o *memoryOperator) readEdited(seq int64) (EditedRow, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -14,8 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// Concurrent calls of Behind share one read-only query, in the manner of a group commit. Calls that
-// arrive while a query runs wait for the next query, so no call uses a result that predates it.
+// [Store.Behind] checks whether a broker's message must wait behind a stored message with its ordering key. Concurrent
+// calls share one read-only query, in the manner of a group commit. Calls that arrive while a query runs wait for the
+// next query, so no call uses a result that predates it.
 //
 // The shared query only rules stored messages out. If it finds a row for a call, or if it fails, is
 // canceled or stalls, that call runs its own statements.
@@ -36,9 +37,9 @@ func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall,
 	queueing := details.Queueing
 	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey
 
-	// The shared query cannot rule anything out for these calls. With Force, the message is stored in any case.
-	// With AckIfStored, the call checks its stored row itself. With the topic's key, a row with any other key
-	// affects it.
+	// The shared query cannot rule anything out for these calls. With AlwaysStore, the message is stored in any
+	// case. With AckIfStored, the call checks its stored row itself. The topic's key orders a whole topic, so a row
+	// with any other key also affects a message that has it.
 	if queueing.AlwaysStore || queueing.AckIfStored || hasTopicKey {
 		return l, false
 	}
@@ -48,7 +49,8 @@ func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall,
 		l.id = p.Key.MessageID
 	}
 
-	// JSON would alter invalid text, or the database would reject the whole query.
+	// The keys and IDs are passed as JSON. The encoding would alter invalid text, or the database would reject the
+	// whole query.
 	invalid := func(text string) bool { return inbox.TextFault(text, inbox.MaxID) != "" }
 	return l, !invalid(l.id) && !slices.ContainsFunc(l.keys[:], invalid)
 }
@@ -84,8 +86,7 @@ func (s *sqlOrdering) findLaneShared(
 		g, first := s.lookups.join(lookupScope{handler: d.Handler, consumer: p.Key.Consumer}, call)
 		if first {
 			// The first caller runs the query for the whole group. If no other call has joined and only ordering
-			// keys matter, it runs its own lookup instead, which also takes one query and gives the complete
-			// answer.
+			// keys matter, it calls findLane instead, which also takes one query and gives the complete answer.
 			ranFindLane := false
 			s.lookups.run(ctx, g, func() *lookupResult {
 				if len(g.calls) > 1 {
@@ -100,7 +101,7 @@ func (s *sqlOrdering) findLaneShared(
 					return s.findStored(ctx, g)
 				}
 
-				lane, err = s.findLane(ctx, p, *details) // also one query, but with a complete result
+				lane, err = s.findLane(ctx, p, *details)
 				ranFindLane = true
 				return nil
 			})
@@ -122,7 +123,8 @@ func (s *sqlOrdering) findLaneShared(
 	return lane.FirstMessageID, false, err
 }
 
-// findStored runs the shared query. It returns nil on failure, and leaves it to each call's own
+// findStored runs the shared query. It searches both queues of the consumer for unfinished rows with the ordering keys
+// of g.calls, and for rows with their message IDs. It returns nil on failure, and leaves it to each call's own
 // statements to report an error.
 func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupResult {
 	keys := make([]string, 0, 2*len(g.calls))
@@ -143,7 +145,7 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 
 	result := &lookupResult{keys: map[string]bool{}, ids: map[string]bool{}}
 	add := func(scan sqlrun.Scan) error {
-		// A row has the position of a key or of an ID, counted from 1.
+		// A result row has a position in keys or in ids, counted from 1. Its other column is 0.
 		var keyPos, idPos int
 		if err := scan(&keyPos, &idPos); err != nil {
 			return err
@@ -161,10 +163,11 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 		return nil
 	}
 
+	// The first two arguments name the queues. The queue of accepted messages has the consumer's name.
 	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, sqlrun.JSON(keys), sqlrun.JSON(ids)}
 
-	// EachWithoutTx reads without a transaction. If Fallback repeats the read in one, the rows of the failed read stay in
-	// result. That is safe, because an extra entry only makes a call run its own statements.
+	// If RetryInTx repeats the read, the rows of the failed read stay in result. That is safe, because an extra entry
+	// only makes a call run its own statements.
 	err := s.db.EachWithoutTx(ctx, "find_stored", args, add)
 	err = s.db.RetryInTx(sqlrun.IfRetryable, err, func() error {
 		return s.db.InReadTx(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
@@ -190,7 +193,8 @@ const (
 //
 // The stages use the result to rule out stored messages for many waiting deliveries, without a query for each.
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
-	ctx = delivery.WithValuesOf(ctx, delivery.FromContext(ctx).Subscription) // as for findStored
+	// The result serves many messages, so a pool's hooks must not see the context values of one, such as its tenant.
+	ctx = delivery.WithValuesOf(ctx, delivery.FromContext(ctx).Subscription)
 	listed := map[int][]string{}
 
 	err := s.db.EachWithoutTx(ctx, s.summarizeSQL, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {

@@ -10,15 +10,17 @@ import (
 )
 
 // This file holds single steps that several state changes share. Each runs in the transaction of ctx. An intake is a
-// consumer that stores a broker's messages for a throttled consumer. It has a second inbox row for each message, which
-// a death deletes and a replay must insert again.
+// consumer that stores a broker's messages for a throttled consumer. Such a message has two inbox rows, one for each
+// consumer. The intake's row is deleted when the message becomes dead, so a replay must insert it again.
+//
+// A consumer's queue of accepted messages has the consumer's name, and also holds its dead rows.
 
 // storedRows holds the steps on rows of inbox_stored that do not depend on the [transitions].
 type storedRows struct {
 	db           *sqlrun.Runner
 	dedup        *sqlDedup
 	intakes      sqlIntakes
-	deleteRowSQL string // the statement that deletes a message's row from one queue; empty if the dialect lacks it
+	deleteRowSQL string // deletes a message's row from one queue; [sqlrun.NoStatement] if the dialect lacks it
 }
 
 // findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
@@ -56,9 +58,11 @@ func (s *storedRows) replaceContent(ctx context.Context, r *record, content []an
 	return err
 }
 
-// insertDead stores a message as dead in a new row, and deletes its row in the retry queue, if any.
-// It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
-// Bury itself rather than through the middlewares.
+// insertDead stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
+// overwrites the one with the same ID. insertDead then deletes the message's row in the retry queue, if any.
+//
+// It is used for dialects without lifecycle.sql and, on any dialect, when the application calls Bury itself rather
+// than through the middlewares.
 func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFunc) error {
 	// A message that another delivery has processed, or is handling, must not become dead.
 	if err := s.dedup.lockUnhandled(ctx, r); err != nil {
@@ -103,6 +107,7 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 		return nil
 	}
 
+	// discard_dead deletes the row only if it is still dead.
 	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(deadRowSeq))
 	return err
 }
@@ -122,7 +127,7 @@ func (s *storedRows) postponeAgain(
 }
 
 // replayAccepted replays dead messages as accepted messages. A message stays dead if another inbox
-// row now holds its ID or idempotency key.
+// row now holds its ID or idempotency key. consumers has the consumer of each message that was replayed.
 func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consumers []string, err error) {
 	if len(seqs) == 0 {
 		return nil, nil

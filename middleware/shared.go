@@ -114,7 +114,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
 		alone := Inbox(store, cfg.Inbox)(withOutbox)
 
-		_, isDisabled := store.(interface{ RemembersNothing() }) // as inboxstore.Disabled does
+		_, isDisabled := store.(interface{ RemembersNothing() }) // this method identifies inboxstore.Disabled
 		if isDisabled || cfg.MaxMessages == 1 {
 			return u.wrap(alone)
 		}
@@ -164,12 +164,14 @@ type sharedMiddleware struct {
 	queueWaitTimer *time.Timer   // calls separateLongWaiting; not nil while messages are queued
 	handlerTime    time.Duration // moving average of the fastest handler run per transaction
 	suspendedUntil time.Time     // sharing is suspended until this time
-	hasHandlerTime bool
-	poolTxLimit    int // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
+	hasHandlerTime bool          // handlerTime has received its first value
+	poolTxLimit    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
 
-	unbufferedOutputUntil time.Time // returned messages are inserted per message until this time
+	// Until unbufferedOutputUntil, the messages that a handler returns are inserted after each run, instead of together
+	// before the commit. suspendOutputBuffering sets it.
+	unbufferedOutputUntil time.Time
 
-	driverSafety atomic.Int32 // driverUnchecked, driverSafe or driverUnsafe
+	driverSafety atomic.Int32 // driverUnchecked, driverSafe or driverUnsafe; needs no mutex
 }
 
 // These states say whether the database driver is safe for shared transactions.
@@ -281,7 +283,7 @@ func (s *sharedMiddleware) enqueue(m *member) bool {
 		return false
 	}
 
-	m.asDelivered = delivery.Capture(m.msg)
+	m.asDelivered = delivery.Capture(m.msg) // a rollback restores this state, which undoes the handler's changes to msg
 	m.answered = make(chan struct{})
 
 	if s.cfg.Order != nil {
@@ -309,8 +311,8 @@ func (s *sharedMiddleware) enqueue(m *member) bool {
 		s.queueWaitTimer = time.AfterFunc(maxQueueWait, s.separateLongWaiting)
 	}
 
-	// Fewer than txSize messages wait for an active leader, so that they share
-	// a commit. Another leader starts if they fill a transaction, or if no leader will take them soon.
+	// The queued messages normally wait for an active leader, so that they share a commit. Another leader starts if
+	// they fill a transaction, or if no leader will take them soon.
 	needsLeader := !hasActiveLeader || len(s.waiting) >= txSize
 	if mayAddLeader && needsLeader {
 		l := &leader{txStartedAt: now}
@@ -422,12 +424,12 @@ func (s *sharedMiddleware) runLeader(l *leader) {
 
 // dequeueGroup removes the messages for the next transaction from the queue. They belong to one consumer
 // and are in subscription order. If the queue is empty, dequeueGroup unregisters l and returns nil, and the
-// goroutine of l must exit.
+// goroutine of l must exit. It then also stops queueWaitTimer. Otherwise it records the new transaction in l.
 func (s *sharedMiddleware) dequeueGroup(l *leader) (group []*member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	l.txSize = 0
+	l.txSize = 0 // planTransactions must not count the messages of the finished transaction
 
 	if len(s.waiting) == 0 {
 		delete(s.leaders, l)
@@ -478,7 +480,7 @@ func (s *sharedMiddleware) suspendSharing(wastedTime time.Duration) {
 
 // recordHandlerTime updates s.handlerTime, the moving average of the handler's duration, with fastestRun, the fastest
 // handler run of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU. ran is
-// false if all messages were duplicates, and fastestRun is then 0.
+// false if all messages were duplicates. fastestRun is then 0, which is used only as the average's first value.
 //
 // It also records poolTxLimit, the pool's current limit on handler transactions, for planTransactions.
 func (s *sharedMiddleware) recordHandlerTime(ran bool, fastestRun time.Duration, poolTxLimit int) {

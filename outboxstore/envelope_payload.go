@@ -10,8 +10,9 @@ import (
 // JSON has no binary type. An insert statement therefore receives the payloads in a separate binary
 // argument or, if the dialect has no such statement, in hexadecimal.
 
-// joinPayloads returns the concatenated payloads of rows, and sets each row's Start and Size. It does
-// not copy a single payload. The result is never nil, which drivers would send as NULL.
+// joinPayloads returns the concatenated payloads of rows, and sets each row's Start and Size, with which the insert
+// statement cuts them apart. If there is only one row, the result shares its payload's memory. The result is never nil,
+// which drivers would send as NULL.
 func joinPayloads(rows []wireRow) []byte {
 	size := 0
 	for i := range rows {

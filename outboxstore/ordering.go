@@ -67,7 +67,7 @@ func (o *sqlOrdering) rewindAndWakeAfterCommit(ctx context.Context, rewind func(
 	return err
 }
 
-// resetCursorsAndWake wakes this store's forwarders, and makes their next claim search all due times.
+// resetCursorsAndWake wakes this store's forwarders, and makes their next claim search all rows.
 func (o *sqlOrdering) resetCursorsAndWake() {
 	o.cursors.Restart()
 	o.wake.signal()
@@ -86,7 +86,7 @@ func (o *sqlOrdering) resetCursorsAndNotify(ctx context.Context) {
 //
 // due holds the due times of the new rows, in microseconds. If it is empty, no row was added, and nothing happens. The
 // topics and ordering keys of envelopes decide which topic filters' cursors change. updates are the caller's further
-// changes to the cursors, such as the result of rewindKeys.
+// changes to the cursors, such as the result of keyRewindFunc.
 func (o *sqlOrdering) announceRowsAfterCommit(
 	ctx context.Context, envelopes []Envelope, due []int64, updates ...func(),
 ) error {

@@ -20,15 +20,16 @@ type sqlQueue struct {
 // queueStatements describes how a dialect claims and completes rows. A custom dialect can lack newer
 // statements, so the store chooses among them once.
 type queueStatements struct {
-	// The statements of a [unfilteredClaim], which all take the same arguments. Each leases the due rows without an
+	// The statements of an [unfilteredClaim], which all take the same arguments. Each leases the due rows without an
 	// ordering key, and they differ in how they find the other rows:
 	//
 	//   - claimNextKeys scans the ordering keys in sorted order. It is the only one that every dialect has.
 	//   - claimDueKeys finds the keys by due time, for a queue in which most keys are not due.
-	//   - keyless does not handle keys, and is cheaper for a queue that has none.
+	//   - claimKeyless does not handle keys, and is cheaper for a queue that has none.
 	claimNextKeys, claimDueKeys, claimKeyless claimStatement
 
-	// The statements that take ClaimRequest.MaxBytes also take a topic in an inbox queue.
+	// takesMaxBytes is true if the claim statements take ClaimRequest.MaxBytes. In an inbox queue, they then also take
+	// a topic.
 	takesMaxBytes bool
 
 	// takesKeyMark is true if the claim statements take a key mark: a sequence number below which their search for
@@ -37,7 +38,7 @@ type queueStatements struct {
 
 	// hasBeforeClaim is true if the statement before_claim, which makes the planner use indexes, must precede a claim.
 	hasBeforeClaim    bool
-	hasBeforeClaimOne bool // before_claim_one does that for the single-row statements, and only on a small table
+	hasBeforeClaimOne bool // the same for before_claim_one and single-row claims; it acts only on a small table
 
 	// hasClaimable is true if the dialect has the statement of that name: a cheap read that can spare a poll its
 	// transaction.
@@ -59,15 +60,15 @@ type claimStatement struct {
 // forLargeTable complete a few rows without one.
 type completeStatement struct {
 	name                         string
-	groupsByLeaseToken           bool   // in older dialects, the statement takes a token per row
+	groupsByLeaseToken           bool   // if false, as in older dialects, the statement takes a token per row
 	forSmallTable, forLargeTable string // see [autocommitChooser]; [sqlrun.NoStatement] if the dialect lacks them
 }
 
 // chooseQueueStatements selects the newest form of each statement that the dialect of t has. Variants are found by a
 // suffix on the name, such as "_one".
 func chooseQueueStatements(t *sqlTable) *queueStatements {
-	// claim uses the first of names that the dialect has. Only the inbox needs to know whether a lease had expired. No
-	// separate name marks the statements that return that column, so their text is searched for it.
+	// claim uses the first of names that the dialect has. Only the inbox needs the column lease_expired. A statement's
+	// name does not show whether it returns that column, so its text is searched.
 	claim := func(names ...string) claimStatement {
 		name := t.db.FirstAvailable(names...)
 		return claimStatement{

@@ -40,14 +40,16 @@ func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filt
 	// with those, so that the forwarder does not wait for its next poll. The limit on rounds caps the cost of one
 	// call.
 	for range cursor.MaxSegments {
-		// Encoded calls encodeFilter only once, and caches the result. The transaction is like that of
-		// [unfilteredClaim.leaseInTransaction].
+		// Encoded calls encodeFilter only once, and caches the result.
 		c := &filteredClaim{filterJSON: filterCursor.Encoded(encodeFilter), pos: filterCursor.BeginClaim(time.Now())}
+
+		// Under Read Committed, a row that a concurrent claim has changed is checked again instead of causing a
+		// serialization failure. The transaction begins without planner settings, because runFilteredClaim applies them.
 		err := q.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 			return q.runFilteredClaim(ctx, request, c)
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			filterCursor.Restart() // Next has removed keys from the queue, and only a search finds them again
+			filterCursor.Restart() // BeginClaim has removed keys from the queue, and only a search finds them again
 			return nil, wrap("claim", err)
 		}
 
@@ -150,9 +152,7 @@ func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, 
 	}
 	keysJSON := sqlrun.JSON(keys)
 
-	// The arguments follow those of an unfiltered claim. The seventh is the maximum number of keys to scan, which
-	// claim_topics requires to be greater than the length of the list.
-	maxKeysToScan := len(keys) + 1
+	maxKeysToScan := len(keys) + 1 // claim_topics requires a number greater than the length of the list
 	leaseToken := rand.Text()
 	start := time.Now()
 	args := []any{

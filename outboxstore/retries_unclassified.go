@@ -47,6 +47,7 @@ func (r *sqlRetries) loadUnclassifiedCounts(ctx context.Context, claimed []Claim
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
 	defer cancel()
 
+	// "read" returns the sequence number and the count of each listed row that has a count.
 	list := sqlrun.JSON(rejectedBefore)
 	counts := map[int64]int{}
 	_, err := optional.Query(ctx, r.unclassifiedCounts, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
@@ -94,10 +95,12 @@ func (r *sqlRetries) incrementUnclassifiedCounts(ctx context.Context, list []wir
 
 	// Do uses a savepoint, so that a failure here normally leaves the transaction usable.
 	err := r.unclassifiedCounts.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		// A republished row, or one with a reused number, may still have an obsolete count. The row's rejections
-		// already include the current one, and its count does not, so a valid count is lower. "reset" deletes the
-		// counts that are not lower. It runs for every rejected row, because later rejections would make an obsolete
-		// count look valid.
+		// A republished row, or one with a reused number, may still have an obsolete count. "reset" deletes each count
+		// that is not lower than its row's rejections. A valid count is lower, because only the row includes the
+		// current rejection so far.
+		//
+		// "reset" also runs for the classified rejections, because they would eventually make an obsolete count look
+		// valid.
 		if err := execForSeqs(ctx, tx, "reset", rejected); err != nil {
 			return err
 		}

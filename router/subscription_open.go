@@ -82,8 +82,9 @@ var errClosedWhileSubscribing = fmt.Errorf("closed while subscribing: %w", ErrUs
 func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	r := g.router
 
-	// At shutdown, Run waits for three groups. It waits for subscribing before it closes the subscribers, for pumps to
-	// let the handlers finish, and for goroutines after it has closed the subscribers.
+	// At shutdown, Run waits for three WaitGroups. Before it closes the subscribers, it waits for r.subscribing (the
+	// running Subscribe calls) and r.pumps (the subscriptions that still pass messages to handlers). Afterward it waits
+	// for r.goroutines.
 	if !r.addUnlessClosing(&r.goroutines, &r.subscribing) {
 		return nil, errClosedWhileSubscribing
 	}
@@ -114,9 +115,9 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	if err := s.subscribeStored(); err != nil {
 		r.recordFailure(err)
 	}
-	s.canStore = s.storedIn != nil && !r.store.noRetryQueue
 
-	// A subscriber that wants to move messages into the inbox waits for this signal, and then reads canStore.
+	// A subscriber that wants to move messages into the inbox waits for s.prepared, and then reads s.canStore.
+	s.canStore = s.storedIn != nil && !r.store.noRetryQueue
 	close(s.prepared)
 
 	s.registerHealthChecks()
@@ -229,6 +230,7 @@ func (s *subscription) open(topic string) error {
 		}()
 
 		s.in, res.err = s.subscriber.Subscribe(s.ctx, topic)
+		// From now on, the callbacks of the handshake accept no settings.
 		s.request.returned.Store(true)
 	})
 
@@ -309,6 +311,8 @@ func (s *subscription) subscribeStored() error {
 
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer = s.plan.consumer
+
+	// The warning policy applies Config.Strict and the handler's AcceptWarnings to the inbox subscriber's warnings.
 	cfg.Logger = s.plan.spec.cfg.warningPolicy(s.router.warningPolicy).Attach(cfg.Logger)
 
 	// Stored messages can share the limit of the broker's messages. Workers beyond that limit would only wait.
@@ -336,8 +340,8 @@ func (s *subscription) subscribeStored() error {
 func (g *guard) Close() error {
 	g.router.beginClosing()
 
-	// [subscription.run] waits for embeddedClosing before it calls Done on pumps, so that channel must be closed before
-	// the wait.
+	// [subscription.run] waits for embeddedClosing before it calls Done on pumps, so signalEmbeddedClosing must close
+	// that channel first.
 	g.router.signalEmbeddedClosing()
 	g.router.pumps.Wait()
 	return nil

@@ -41,11 +41,12 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 
 // InDryRun reports whether the pool has an ambient database with [DryRun].
 //
-// The repositories' writes then commit separately, so a publisher with SeparateInDryRun commits its messages
-// separately too.
+// The application's writes through that database then commit outside the unit of work, so a publisher with
+// SeparateInDryRun commits its messages separately too.
 func (a internalAPI) InDryRun() bool { return a.work.gate != nil && a.work.gate.DryRun.Load() }
 
-// ReportSeparateCommit logs context_lost if a handler is about to commit without its context, as Do does.
+// ReportSeparateCommit logs context_lost if the caller runs in a handler, but ctx does not come from that handler.
+// [UnitOfWork.Do] makes the same check.
 //
 // The inbox's publisher calls it before it accepts messages in a separate transaction, which the handler's rollback
 // would not undo.

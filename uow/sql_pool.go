@@ -40,8 +40,8 @@ type checkOutFunc func(context.Context) (*watchedConn, error)
 // driver if that is still unknown, and records the socket of a lib/pq connection for CloseEnded.
 func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	conn, err := halfopen.Acquire(ctx, p.monitor, func(ctx context.Context) (*watchedConn, error) {
-		// A checkout can make calls on an old connection, which lib/pq would not give up. Run it in a goroutine that
-		// can be left behind.
+		// A checkout can make calls on a pooled connection. If that is half open, lib/pq keeps waiting even after ctx is
+		// canceled, so the checkout runs in a goroutine that can be abandoned.
 		if p.driverIgnoresCancel {
 			return callOrAbandon(ctx, p, p.checkOut)
 		}
@@ -94,7 +94,7 @@ func (p *watchedPool) acquireAndCall(ctx context.Context, first func(*watchedCon
 }
 
 // withConn is like acquireAndCall, for a callback that makes the only call on the connection. It returns the connection
-// to the pool afterward.
+// to the pool afterward. After an error, acquireAndCall closes the connection a second time, which is harmless.
 func (p *watchedPool) withConn(ctx context.Context, only func(*watchedConn) error) error {
 	return p.acquireAndCall(ctx, func(conn *watchedConn) error {
 		err := only(conn)
@@ -140,7 +140,7 @@ func (p *watchedPool) query(ctx context.Context, query string, args []any) (resu
 }
 
 // prepareAndQuery is like query, but prepares a named statement for this one call. Look falls back to it if a cached
-// statement is unavailable.
+// statement is unavailable. Look never does that on MySQL, so the watch already has the kind Listed.
 //
 // lib/pq would otherwise send an unnamed statement and its arguments in two round trips. Between them, a pooler could
 // let another client replace that statement.
@@ -172,8 +172,8 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 // busy pool.
 func (p *watchedPool) Available() bool { return p.db.Stats().Idle > 0 }
 
-// Served implements [halfopen.Pool]. It returns 0, because database/sql does not serve checkouts in order. A checkout
-// that is restarted therefore has no place in a queue to lose.
+// Served implements [halfopen.Pool]. It returns 0, because database/sql does not serve waiting checkouts in order.
+// [halfopen.Acquire] can therefore restart a checkout without making it lose its place in a queue.
 func (*watchedPool) Served() int64 { return 0 }
 
 // DiscardIdle closes the idle connections after one connection was found half open, because they probably are too. It
@@ -200,7 +200,7 @@ func (p *watchedPool) discardOne() {
 
 	conn, err := p.acquire(ctx)
 	if err != nil {
-		return
+		return // there is no connection to discard
 	}
 
 	// Close the socket first. Discarding a lib/pq connection closes its prepared statements, which would wait for the

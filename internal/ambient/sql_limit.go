@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// An ambient database is a *sql.DB whose statements run in the transaction of their context, if there is one. Its
+// connections are virtual: they pass each statement to that transaction or to the real pool.
+
 // connLimit replaces database/sql's own enforcement of SetMaxOpenConns on an ambient database, and exempts the calls of
 // units of work. database/sql's enforcement could deadlock: a handler locks a row, other requests take all virtual
 // connections and wait for that row, and the handler's next statement then waits for a virtual connection.
@@ -74,7 +77,7 @@ func (l *connLimit) moveFrom(db *sql.DB) {
 // because the holders of the slots may be waiting for that unit of work's locks.
 func (s *semaphore) acquire(ctx context.Context) (slot, error) {
 	slots := s.slots.Load()
-	// The value is set in the context of a unit of work, and also in one from uow.Detach.
+	// TransactionsKey is set in the context of a unit of work, and also in one from uow.Detach.
 	if slots == nil || ctx.Value(txmark.TransactionsKey{}) != nil {
 		return nil, nil
 	}

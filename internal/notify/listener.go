@@ -38,7 +38,7 @@ var (
 // tokens, each of which is the hash that identifies a queue.
 type listener struct {
 	cfg      Config
-	incoming coalescer          // keeps many producers from causing a claim each
+	incoming coalescer          // merges notifications, so that many producers do not cause a claim each
 	cancel   context.CancelFunc // stops the listener; set by start
 	done     chan struct{}      // closed when the listener has stopped
 
@@ -77,7 +77,7 @@ func (l *listener) start(ctx context.Context) {
 	go func() {
 		defer close(l.done)
 		l.run(ctx)
-		l.incoming.goroutine.Wait()
+		l.incoming.goroutine.Wait() // the coalescer may still be waking watchers
 	}()
 }
 
@@ -99,7 +99,9 @@ func (l *listener) run(ctx context.Context) {
 
 			outageLogged = false
 			backoff = minBackoff
-			l.wakeWatchers(nil) // for the rows that were committed while no connection was listening
+
+			// Without tokens, all watchers poll. They find the rows that were committed while no connection was listening.
+			l.wakeWatchers(nil)
 			return l.receiveLoop(ctx, conn)
 		})
 		cancel()
@@ -220,7 +222,7 @@ func (l *listener) deliverReportsAndFilter(tokens []string) []string {
 				}
 			}
 		}
-		return l.watchers[token] == nil
+		return l.watchers[token] == nil // also true for a report, because no watcher has its whole text as a token
 	})
 }
 

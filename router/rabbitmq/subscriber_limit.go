@@ -16,6 +16,8 @@ import (
 // Every lost channel returns all prefetched messages, including those that no handler has seen.
 // Once a message has used half of the limit, the subscription therefore asks the router to store it
 // in the inbox. This is called a rescue.
+//
+// In this file, a [consumer] is an AMQP consumer on one channel. A subscription starts a new one after a lost channel.
 
 const (
 	defaultDeliveryLimit = 20 // since RabbitMQ 4.0
@@ -64,8 +66,8 @@ func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limi
 // dead-letter exchange, which receives the message at the limit. A negative limit disables them too. A queue without a
 // type is treated as a quorum queue, because that may be the virtual host's default.
 //
-// A low limit leaves little reserve (four deliveries at a limit of 6), and storing takes longer with a large prefetch
-// count.
+// The reserve can be too small. It is only four deliveries at a limit of 6, and a large prefetch count lengthens the
+// time until a message is stored.
 func (c SubscriberConfig) rescueThreshold() int64 {
 	limit, configured := c.deliveryLimit()
 	if !configured {
@@ -149,8 +151,10 @@ func (c *consumer) countMessagesToScan() (int, error) {
 
 // scanForRescues reads the head of the queue at startup. It passes messages near the delivery limit to the
 // router, and waits until the router has stored them in the inbox. It returns the other deliveries
-// that it has received. A queue delivers requeued messages first, so the scan ends at the first
-// message that is not a redelivery. Since RabbitMQ 4.3, a redelivery can have a delivery count of 0.
+// that it has received, which the caller must still dispatch.
+//
+// A queue delivers requeued messages first, so the scan ends at the first message that is not a redelivery. The
+// delivery count cannot show that, because it can be 0 for a redelivery since RabbitMQ 4.3.
 func (c *consumer) scanForRescues() (others []amqp.Delivery) {
 	defer c.endScan()
 
@@ -168,7 +172,7 @@ func (c *consumer) scanForRescues() (others []amqp.Delivery) {
 			left--
 
 			if !c.decideRescue(d) {
-				c.acks.track(d.DeliveryTag) // keeps the acks of later messages from covering it
+				c.acks.track(d.DeliveryTag) // keeps a combined ack of later messages from also acking d
 				others = append(others, d)
 				if !d.Redelivered {
 					return others
@@ -176,12 +180,11 @@ func (c *consumer) scanForRescues() (others []amqp.Delivery) {
 				continue
 			}
 
-			if c.ordersByKey() { // store the earlier messages too, because d must not overtake them
-
-				// Every message up to this tag now counts as a rescue. The result of dispatchAll can be ignored,
-				// because dispatch always succeeds in a subscription that orders by key.
+			// With ordering by key, d must not overtake the earlier messages, so they are stored too. Every message up
+			// to rescueUpToTag counts as a rescue.
+			if c.ordersByKey() {
 				c.rescueUpToTag.Store(d.DeliveryTag)
-				c.dispatchAll(others)
+				c.dispatchAll(others) // always succeeds in a subscription that orders by key
 				others = nil
 			}
 

@@ -12,13 +12,13 @@ import (
 // leased together.
 //
 // A row can start if it is due, and no earlier row blocks its ordering key. A tenant is ready if it may have such a
-// row. The recent tenants are those whose messages this gate has started last. The SQL statements are in
-// dialect/*/throttle.sql.
+// row. A gate runs the claims of one queue in this process, and the recent tenants are those whose messages it has
+// started last. The SQL statements are in dialect/*/throttle.sql.
 
 // searchBudget limits the work of a search. The next claim continues where it has stopped.
 type searchBudget struct {
-	tenants    int // listed by one statement
-	keys       int // of one tenant
+	tenants    int // tenants that one statement lists
+	keys       int // ordering keys of one tenant
 	emptyReads int // tenants whose rows were read without finding any that can start
 }
 
@@ -28,9 +28,9 @@ var (
 )
 
 const (
-	maxStartsPerClaim = 64 // per claim
-	spareRows         = 16 // read beyond the wanted rows, because some may be blocked or locked
-	maxNewestTenants  = 8  // in tenantSearch.outOfTurn
+	maxStartsPerClaim = 64
+	spareRows         = 16 // rows read beyond the wanted number, because some may be blocked or locked
+	maxNewestTenants  = 8  // tenants of the newest rows in tenantSearch.outOfTurn
 	maxRecentTenants  = 32
 )
 
@@ -48,7 +48,7 @@ type tenant struct {
 	hasMoreRows bool    // it may have other such rows
 
 	// To save work, the statement oldest_marked checks only as many ordering keys as the claim needs.
-	hasUncheckedRows bool // rows may lack spare rows that can start
+	hasUncheckedRows bool // the last read has left spare rows unchecked, so the field rows omits them
 	leaseFailed      bool // the claim has failed to lease a picked row, so the next read checks all spare rows
 }
 
@@ -71,20 +71,21 @@ func (t *tenant) undoPick() {
 // tenantSearch finds and leases the messages of a claim. Tenants take turns in the order of their names, one
 // start each. A tenant's oldest message goes first.
 //
-// With thousands of tenants that cannot start, a round takes many claims. The starts that a claim has left
-// therefore go to two kinds of tenants out of turn: those of the newest messages, and those that started last.
+// With thousands of tenants that cannot start, it takes many claims until a tenant's next turn. If a claim can start
+// more messages after the regular turns, it therefore also serves two kinds of tenants out of turn: those of the newest
+// messages, and the recent tenants.
 type tenantSearch struct {
 	*gatedClaim
-	lastTurn *string // the tenant that had the last turn
+	lastTurn *string // the tenant that had the last turn; points to state that outlives the claim
 
 	turnOrder        []*tenant // in the order of their turns
 	outOfTurn        []*tenant
 	lastStarted      string      // the tenant of the last leased row
-	emptyReads       int         // counts toward the budget
+	emptyReads       int         // limited by searchBudget.emptyReads
 	isPartial        bool        // the search has not seen all tenants
-	passedLastTenant bool        // it has passed the last tenant
-	longestCursor    keyCursor   // the cursor that has read the most pages
-	foundNextTenant  bool        // it has stopped before a tenant that may start a message
+	passedLastTenant bool        // the turns have passed the last tenant in the order of names
+	longestCursor    keyCursor   // of the tenant with the most pages of ordering keys read; set by readKeys
+	foundNextTenant  bool        // the search has stopped before a tenant that may start a message
 	picked           []pickedRow // the rows to lease next
 }
 
@@ -112,8 +113,8 @@ func (s *tenantSearch) run(ctx context.Context) error {
 	}
 	defer s.advanceLastTurn()
 
-	// Another transaction may have locked or changed a picked row. A further round then picks a replacement from
-	// the spare rows, whose number also limits the rounds.
+	// Another transaction may have locked or changed a picked row. The next iteration then picks a replacement from
+	// the spare rows, whose number also limits the iterations.
 	for range spareRows {
 		if err := s.takeTurns(ctx); err != nil {
 			return err
@@ -216,7 +217,7 @@ func (s *tenantSearch) listOutOfTurn(newest []tenantEntry) {
 func (s *tenantSearch) listAll(all []tenantEntry) {
 	slices.SortFunc(all, func(a, b tenantEntry) int { return cmp.Compare(a.name, b.name) })
 
-	// The turns begin after the tenant that had the last one, and wrap around.
+	// The turns begin after the tenant that had the last one, and wrap around. If no name follows, start is 0.
 	start := max(0, slices.IndexFunc(all, func(e tenantEntry) bool { return e.name > *s.lastTurn }))
 	for _, e := range slices.Concat(all[start:], all[:start]) {
 		if e.ready {

@@ -15,7 +15,7 @@ func (r rows) withColumnScanner() driver.Rows {
 	return r
 }
 
-// scanningRows is rows for a driver that scans its columns itself.
+// scanningRows extends [rows] for a driver that scans its columns itself.
 type scanningRows struct {
 	rows
 	scanner driver.RowsColumnScanner

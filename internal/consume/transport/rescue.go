@@ -6,7 +6,7 @@ import "context"
 // them. The subscriber delivers such a message with delivery.BrokerInfo.NearDeliveryLimit, and the router
 // stores and acks it without running the handler.
 type Rescue struct {
-	// Planned predicts the result of Possible from the handler's settings. Unlike Possible, it is available during
+	// Planned predicts the result of CanStore from the handler's settings. Unlike CanStore, it is available during
 	// Subscribe, where the subscriber decides whether the delivery limit must fail a Strict startup.
 	Planned bool
 	// CanStore reports whether the handler has an inbox that can store messages near the delivery
@@ -15,7 +15,7 @@ type Rescue struct {
 	CanStore func(context.Context) bool
 	// EndScan tells the router that the subscriber has finished its startup search for messages near
 	// the delivery limit. The router delays the handlers until then, for at most 30 seconds,
-	// because a handler could crash the process before those messages are stored. Done can be
+	// because a handler could crash the process before those messages are stored. EndScan can be
 	// called more than once.
 	//
 	// A graceful shutdown in that time also waits, for up to half of router.Config.CloseTimeout.
@@ -24,7 +24,7 @@ type Rescue struct {
 
 // OfferRescue tells the router that the subscriber will search its queue for messages near the
 // delivery limit, so that the router can store them in the inbox. The subscriber must call the
-// result's Done when it has finished. OfferRescue returns nil if ctx has no [Handshake].
+// result's EndScan when it has finished. OfferRescue returns nil if ctx has no [Handshake].
 func OfferRescue(ctx context.Context) *Rescue {
 	if h := handshakeIn(ctx); h != nil && h.OnRescue != nil {
 		return h.OnRescue()

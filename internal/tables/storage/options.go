@@ -39,10 +39,10 @@ type Options struct {
 	// overtaking one with the same key in the consumer's retry queue. The SQL stores do that in their claim
 	// statement.
 	Limits map[string]ClaimLimit
-	// Expired, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
+	// OnExpiredLease, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
 	// started is true if the row records that the delivery under the expired lease had started.
 	OnExpiredLease func(seq int64, started bool)
-	// Gate, if set, leases the rows of a SQL inbox queue.
+	// Gate, if set, replaces the claim of a SQL inbox queue. Package throttle uses it to enforce its limits.
 	Gate Gate
 
 	// The following fields apply to Complete, Release, Renew and Reject.
@@ -62,9 +62,9 @@ type Options struct {
 
 // ClaimLimit restricts the rows of an ordering key that may be leased. The zero value admits none.
 type ClaimLimit struct {
-	// Seq is the highest row number.
+	// Seq is the highest row number that may be leased.
 	Seq int64
-	// Due is the latest due time of a row that has never been claimed.
+	// Due is the latest due time with which a row may be leased for the first time.
 	Due time.Time
 }
 
@@ -73,8 +73,8 @@ type PauseSource interface {
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
 }
 
-// Topics returns the topics that a claim on store may lease: those of o.Filter, without the paused ones if o.Unpaused
-// is set. In that case, it can query the store's pauses.
+// Topics returns the topics that a claim on store may lease: those of o.Filter, without the paused ones if
+// o.UnpausedTopics is set. In that case, it can query the store's pauses.
 func (o Options) Topics(ctx context.Context, store PauseSource) (TopicFilter, error) {
 	if o.UnpausedTopics == nil {
 		return o.Filter, nil

@@ -16,7 +16,7 @@ import (
 //
 // The tables of migration 3 provide the operator controls, such as pausing and canceling, and migration 4 adds a table
 // for recurring messages. Migrations 6 to 9 add feature tables: each serves one small feature, so a warning names only
-// that feature.
+// that feature. Migration 5 adds only indexes.
 
 // optionalTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
 // They are in the order of their migrations, so the first absent table identifies the first missing migration.
@@ -46,7 +46,7 @@ func optionalTables(names dialect.Names) []tableWithColumn {
 // A featureTable is an optional table that no operator control needs.
 type featureTable struct {
 	migration   int
-	lostFeature string // of running without the table
+	lostFeature string // what a service loses without the table; follows "so" in a warning
 }
 
 // featureTables returns the tables of migrations 6 to 9 by name.
@@ -130,7 +130,7 @@ func checkOptionalTables(ctx context.Context, db *database.DB) (found []Finding)
 	if len(absent) > 0 {
 		found = append(found, missingMigrationWarning(db, absent))
 
-		// If migration 3 or 4 is missing, that is the only warning.
+		// An absent table that is not a feature table belongs to migration 3 or 4. Privileges are then not checked.
 		if _, isFeatureTable := features[absent[0]]; !isFeatureTable {
 			return found
 		}
@@ -197,6 +197,7 @@ func missingMigrationWarning(db *database.DB, absent []string) Finding {
 func absentOptionalTables(ctx context.Context, db *database.DB) (absent []string, err error) {
 	names := db.Dialect.Names()
 	for _, table := range optionalTables(names) {
+		// PostgreSQL's catalog sets exists. The other databases report an absent table with an error.
 		exists := true
 		if db.Dialect.Name == dialect.Postgres.Name { // the catalog is readable without USAGE on the schema
 			const query = `SELECT EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace

@@ -45,6 +45,7 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 
 	u, err := url.Parse(app.DSN)
 	if err != nil {
+		// Omit err, which quotes the URL and its password.
 		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)",
 			app.Source("dsn"))
 	}

@@ -106,6 +106,7 @@ const interruptGrace = 5 * time.Second
 // The selection is fixed before the prompt. A row that starts to match the filter later is not changed, so the
 // command ends even if replayed messages die again.
 func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o operation, seqs []int64) error {
+	// o is a copy, so --failed narrows only this run.
 	if o.onlyFailed() {
 		isEligible := o.isEligible
 		o.requiredState = stateRetrying
@@ -176,7 +177,8 @@ func (o operation) applyAndReport(
 	// Pages that committed before an error stay changed, so the audit line is written in that case too.
 	defer func() { app.AuditCommand(cmd, total.Changed) }()
 
-	// The report names as many unchanged rows as skipped ones: all of a selection by number, or else maxListedNumbers.
+	// The report has the same limit for unchanged rows as for skipped rows. It names all of them in a selection by
+	// number, and otherwise up to maxListedNumbers.
 	limit := selected.skipped.limit
 	var unchanged []rowStatus
 	total.Changed, unchanged, err = o.applyPages(ctx, app, selected.eligibleSeqs, limit)
@@ -224,6 +226,8 @@ func (o operation) onlyFailed() bool { return o.failedFlag != nil && *o.failedFl
 // unless the user confirms.
 func (o operation) confirm(ctx context.Context, app *cli.App, selected *selectedRows) error {
 	o.explainSkipped(app, selected.skipped, "it will not be "+o.participle)
+
+	// Suggest --failed only if the command has that flag.
 	if o.failedFlag != nil && selected.neverFailed.total > 0 {
 		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.",
 			selected.neverFailed.describe())

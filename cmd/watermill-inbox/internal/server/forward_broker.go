@@ -77,6 +77,7 @@ func (b *brokerFiles) validate(app *cli.App, list string) error {
 		}
 	}
 
+	// The first URL is enough, because package rabbitmq rejects a list that mixes amqp:// and amqps://.
 	hasTLSFiles := b.caPath != "" || b.certPath != ""
 	if hasTLSFiles && strings.HasPrefix(strings.ToLower(amqpurl.Split(list)[0]), "amqp://") {
 		return cli.Usagef("%s starts with amqp://, which does not use the TLS files; use amqps://", app.Source("amqp-url"))
@@ -128,7 +129,8 @@ func withoutPath(err error) error {
 	return err
 }
 
-// readCredentials reads the credentials file. Its errors never quote the file's content.
+// readCredentials reads the credentials file. Its errors never quote the file's content. It takes a context only to
+// fit the type of the publisher's Credentials setting.
 func (b *brokerFiles) readCredentials(context.Context) (username, password string, err error) {
 	content, err := input.ReadFile(b.credentialsPath, input.MaxSettings)
 	if err != nil {
