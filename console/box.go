@@ -124,7 +124,8 @@ func (b *box) queryEach(ctx context.Context, name string, args []any, each func(
 // It begins no transaction if the boxes have separate units of work. These may use the same pool of one connection,
 // and a query of the second box would then wait for the connection that the transaction of the first box holds.
 func (c *console) inSharedTransaction(ctx context.Context, fn func(context.Context) error) error {
-	if c.inbox != nil && c.outbox != nil && c.inbox.unitOfWork != c.outbox.unitOfWork {
+	hasSeparateUnits := c.inbox != nil && c.outbox != nil && c.inbox.unitOfWork != c.outbox.unitOfWork
+	if hasSeparateUnits {
 		return fn(ctx)
 	}
 	return cmp.Or(c.inbox, c.outbox).statements.InSharedReadTx(ctx, fn)

@@ -90,8 +90,9 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 		d := p.message
 
 		// Offer the actions of the list that has the message's state, except those that cannot change this message.
-		t, _ := lookupTab(b, d.ActionState())
-		actions := slices.DeleteFunc(c.offeredActions(b, t, a), func(candidate action) bool { return !candidate.appliesToMessage(d) })
+		list, _ := lookupTab(b, d.ActionState())
+		doesNotApply := func(candidate action) bool { return !candidate.appliesToMessage(d) }
+		actions := slices.DeleteFunc(c.offeredActions(b, list, a), doesNotApply)
 
 		// "Self" is the relative URL of this page. "Raw" says that the page shows the stored payload, which can then
 		// be downloaded.

@@ -78,7 +78,7 @@ func (o *memoryOperator) findByIdempotencyKey(l inbox.Lookup) []messageRef {
 	// A holder is a message whose committed inbox row has the key. former has the retrying and dead messages that
 	// carry the key, but do not reserve it because they have no inbox row.
 	holding := map[messageRef]bool{}
-	former := map[messageRef]bool{}
+	retryingOrDead := map[messageRef]bool{}
 
 	add := func(to map[messageRef]bool, key inbox.Key) {
 		if key.IdempotencyKey == l.IdempotencyKey && key.Tenant == l.Tenant {
@@ -93,16 +93,16 @@ func (o *memoryOperator) findByIdempotencyKey(l inbox.Lookup) []messageRef {
 	}
 
 	for _, r := range o.records.retrying {
-		add(former, r.key)
+		add(retryingOrDead, r.key)
 	}
 
 	for _, d := range o.records.dead {
-		add(former, d.key)
+		add(retryingOrDead, d.key)
 	}
 
 	sortedHolding := slices.SortedFunc(maps.Keys(holding), compareMessages)
-	sortedFormer := slices.SortedFunc(maps.Keys(former), compareMessages)
-	return selectHolders(l, sortedHolding, sortedFormer)
+	sortedRetryingOrDead := slices.SortedFunc(maps.Keys(retryingOrDead), compareMessages)
+	return selectHolders(l, sortedHolding, sortedRetryingOrDead)
 }
 
 // facts returns everything that Memory knows about one message ID, in the form of the rows that

@@ -45,46 +45,46 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	// A row in protectedRows stays whole. A row with one of protectedKeys stays too, but can lose its content.
 	protectedKeys := rt.protectedIdempotencyKeys()
 	protectedRows := rt.protectedInboxRows()
-	var processed, stored, dead int64
+	var inboxRows, contents, deadOrFailures int64 // how many of each kind this call has purged
 	for _, row := range rt.dedup.rows {
 		if !row.isProcessed() || slices.ContainsFunc(row.ids, func(id identity) bool { return protectedRows[id] }) {
 			continue
 		}
 
-		if row.accepted != nil && !row.accepted.stripped && canPurge(row.recordedAt, keep.Stored, stored) {
+		if row.accepted != nil && !row.accepted.stripped && canPurge(row.recordedAt, keep.Stored, contents) {
 			row.expireContent()
-			stored++
+			contents++
 		}
 
 		// The tenant is left out, because protectedIdempotencyKeys protects a key in all tenants.
 		idempotencyKey := inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}
-		if canPurge(row.recordedAt, keep.Processed, processed) && !protectedKeys[idempotencyKey] {
+		if canPurge(row.recordedAt, keep.Processed, inboxRows) && !protectedKeys[idempotencyKey] {
 			// The row has a map entry for its ID and one for its idempotency key, but counts once. A leftover retry
 			// or dead row goes with it, because it could otherwise run the processed message again.
 			for _, id := range row.ids {
 				delete(rt.dedup.rows, id)
 				rt.records.deleteMessage(id)
 			}
-			processed++
+			inboxRows++
 		}
 	}
 
 	// Failure counts and dead messages share one limit, so both loops count in dead.
 	for id, f := range rt.records.failures {
-		if canPurge(f.LastFailedAt, keep.failureCountAge(), dead) {
+		if canPurge(f.LastFailedAt, keep.failureCountAge(), deadOrFailures) {
 			delete(rt.records.failures, id)
-			dead++
+			deadOrFailures++
 		}
 	}
 
 	for id, d := range rt.records.dead {
-		if canPurge(d.diedAt, keep.Dead, dead) {
+		if canPurge(d.diedAt, keep.Dead, deadOrFailures) {
 			delete(rt.records.dead, id)
-			dead++
+			deadOrFailures++
 		}
 	}
 
-	return processed + dead + stored
+	return inboxRows + contents + deadOrFailures
 }
 
 // protectedIdempotencyKeys returns the consumer and idempotency key of each dead or retrying message that has no
@@ -118,31 +118,31 @@ func (rt *memoryRetention) protectedIdempotencyKeys() map[inbox.Key]bool {
 // middleware has changed its ID; see [record.protectedKeys]. The caller holds the lock.
 func (rt *memoryRetention) protectedInboxRows() map[identity]bool {
 	needed := map[identity]bool{}
-	need := func(key inbox.Key) {
+	protectHookRow := func(key inbox.Key) {
 		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
 		for _, id := range identities(key) {
 			needed[id] = true
 		}
 	}
 
-	stored := func(r *record) {
-		need(r.key)
+	protectRowsOf := func(r *record) {
+		protectHookRow(r.key)
 		for _, key := range r.protectedKeys() {
 			needed[messageIdentityOf(key)] = true
 		}
 	}
 
 	for _, d := range rt.records.dead {
-		stored(&d.record)
+		protectRowsOf(&d.record)
 	}
 
 	for _, r := range rt.records.retrying {
-		stored(&r.record)
+		protectRowsOf(&r.record)
 	}
 
 	for _, row := range rt.dedup.rows {
 		if row.isAccepted() {
-			need(row.key)
+			protectHookRow(row.key)
 		}
 	}
 

@@ -74,7 +74,7 @@ func (rs *memoryRetries) postpone(
 	defer rs.countMu.Unlock()
 
 	opts := optionsOf(ctx)
-	if err := rs.requireIDNotTaken(claim, newRecord(p, opts)); err != nil { // first, because Memory cannot roll back the count
+	if err := rs.requireIDNotTaken(claim, newRecord(p, opts)); err != nil {
 		return 0, 0, err
 	}
 
@@ -262,10 +262,10 @@ func (rs *memoryRetries) bury(
 ) error {
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	reserve := rs.reserveUnaccepted
-	bury := rs.buryUnaccepted
+	markDead := rs.buryUnaccepted
 	if claim != nil && !claim.inRetryQueue {
 		reserve = rs.reserveAccepted
-		bury = rs.buryAccepted
+		markDead = rs.buryAccepted
 	}
 
 	var buryErr error
@@ -300,7 +300,7 @@ func (rs *memoryRetries) bury(
 
 		// Marking a message as dead cannot be rolled back here, so it follows the commit. Callbacks
 		// run in reverse order: this one runs after those of the hook, and before the reservation ends.
-		if err := uow.AfterCommit(ctx, func() { buryErr = bury(uow.Detach(ctx), claim, failed) }); err != nil {
+		if err := uow.AfterCommit(ctx, func() { buryErr = markDead(uow.Detach(ctx), claim, failed) }); err != nil {
 			return err
 		}
 
@@ -336,7 +336,9 @@ func (rs *memoryRetries) requireUnusedKey(ctx context.Context, key inbox.Key) er
 // reserveAccepted checks that claim is still the lease of a message that Accept stored, and extends
 // that lease beyond the dead hook's timeout.
 func (rs *memoryRetries) reserveAccepted(ctx context.Context, claim *rowClaim, _ *record) error {
-	if n, err := rs.queue.forConsumer(claim.key.Consumer).Renew(ctx, []outboxstore.Lease{claim.lease}, time.Minute); n == 0 {
+	const leaseForHook = time.Minute
+	renewed, err := rs.queue.forConsumer(claim.key.Consumer).Renew(ctx, []outboxstore.Lease{claim.lease}, leaseForHook)
+	if renewed == 0 {
 		return errors.Join(inbox.ErrInFlight, err)
 	}
 	return nil
@@ -371,7 +373,9 @@ func (rs *memoryRetries) reserveUnaccepted(ctx context.Context, claim *rowClaim,
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if retry := rs.records.retrying[messageIdentityOf(claim.key)]; retry == nil || retry.leaseToken != claim.lease.Receipt {
+	retry := rs.records.retrying[messageIdentityOf(claim.key)]
+	leaseLost := retry == nil || retry.leaseToken != claim.lease.Receipt
+	if leaseLost {
 		return inbox.ErrInFlight
 	}
 
@@ -424,7 +428,8 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		// marked as dead again. enqueue deletes the dead row.
 		row := rs.dedup.rowOf(d.confirmedKey())
 		current := rs.records.dead[id]
-		if row.isProcessedOrAccepted() || current == nil || current.seq != d.seq {
+		changedSinceRead := current == nil || current.seq != d.seq
+		if row.isProcessedOrAccepted() || changedSinceRead {
 			return false, nil
 		}
 

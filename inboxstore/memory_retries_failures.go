@@ -134,14 +134,21 @@ func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error 
 //
 // keepRecord is set if the delivery was a redelivery of a message that the inbox stores. The two share one record, so
 // a count of 1 then stays for the stored message.
-func (rs *memoryRetries) uncount(id identity, keepRecord bool) {
+func (rs *memoryRetries) uncount(id identity, retainFirstCount bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if known := rs.records.failures[id]; known != nil && (known.Attempts > 1 || !keepRecord) {
-		known.Attempts--
-		if known.Attempts == 0 {
-			delete(rs.records.failures, id)
-		}
+
+	known := rs.records.failures[id]
+	if known == nil {
+		return
+	}
+	if retainFirstCount && known.Attempts <= 1 {
+		return
+	}
+
+	known.Attempts--
+	if known.Attempts == 0 {
+		delete(rs.records.failures, id)
 	}
 }
 
@@ -259,7 +266,8 @@ func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Fa
 		return inbox.Failures{}, err
 	}
 
-	failing, err := m.Failing(ctx, filter)
+	failing, err := m.Failing(ctx, filter) // after an error, the groups of the dead messages are still returned
+
 	var groups fingerprint.Groups
 	for _, d := range dead {
 		groups.Add(fingerprint.Failure{

@@ -155,7 +155,8 @@ func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 
 	// The message was stored before the inbox stage had computed its idempotency key, so the stored key is an
 	// estimate. Reserving a wrong key would make an unrelated message a duplicate.
-	if row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage {
+	keyIsEstimate := row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage
+	if keyIsEstimate {
 		key.IdempotencyKey = ""
 	}
 
@@ -166,8 +167,10 @@ func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 // If several names qualify, it returns the earliest time. If none does, it returns the zero time.
 func (c *messageRows) renamedAt() (at time.Time) {
 	for successor, renamed := range c.renames {
-		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isRowOfFormerName(successor, f) }
-		if slices.ContainsFunc(c.allConsumers, former) && (at.IsZero() || renamed.Before(at)) {
+		precedesRename := func(f fact) bool {
+			return f.Consumer == c.consumer && c.renames.isRowOfFormerName(successor, f)
+		}
+		if slices.ContainsFunc(c.allConsumers, precedesRename) && (at.IsZero() || renamed.Before(at)) {
 			at = renamed
 		}
 	}

@@ -48,9 +48,10 @@ func insertRetry(ctx context.Context, t transitions, r *record, wait time.Durati
 		return err
 	}
 
-	// The last three arguments are the content type, source and time of occurrence, which a broker's message lacks.
+	var contentType, source, occurredAt any // NULL, because a broker's message lacks them
 	return t.enqueue(ctx, r, escape, "postpone", escape(r.lastError.String), r.attempts,
-		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
+		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(),
+		contentType, source, occurredAt)
 }
 
 // inPlaceTransitions implements [transitions] by updating a message's row.
@@ -157,7 +158,8 @@ func (s *inPlaceTransitions) buryFromBroker(
 	// The message came directly from a broker, but an earlier failure may have left a row in the
 	// retry queue. Insert or update that row and then mark it as dead, so that only one row
 	// remains.
-	if err := insertRetry(ctx, s, failed, 0, escape); err != nil {
+	const noWait = 0
+	if err := insertRetry(ctx, s, failed, noWait, escape); err != nil {
 		return err
 	}
 
@@ -255,7 +257,9 @@ func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, escape esc
 	r.queue = r.key.Consumer
 	r.state = storedDead
 	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
-	return s.update(ctx, r, 0, escape)
+
+	const noDelay = 0
+	return s.update(ctx, r, noDelay, escape)
 }
 
 // replay replays dead messages in the order of seqs, which is ascending. It returns the consumer of
@@ -270,7 +274,7 @@ func (s *inPlaceTransitions) replay(ctx context.Context, seqs []int64) (consumer
 // replayEach implements replay with statements for single rows.
 func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	var accepted []int64 // consecutive accepted messages are replayed together
-	flush := func() error {
+	replayCollected := func() error {
 		replayed, err := s.rows.replayAccepted(ctx, accepted...)
 		consumers = append(consumers, replayed...)
 		accepted = nil
@@ -289,14 +293,15 @@ func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (cons
 			continue
 		}
 
-		if !r.origin.Broker && !r.origin.Intake.HasRow() {
+		acceptedDirectly := !r.origin.Broker && !r.origin.Intake.HasRow()
+		if acceptedDirectly {
 			accepted = append(accepted, seq)
 			continue
 		}
 
 		// The earlier rows are replayed first, because the order of the replays becomes the order within an
 		// ordering key.
-		if err := flush(); err != nil {
+		if err := replayCollected(); err != nil {
 			return nil, err
 		}
 
@@ -314,7 +319,7 @@ func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (cons
 		}
 	}
 
-	err = flush()
+	err = replayCollected()
 	return consumers, err
 }
 

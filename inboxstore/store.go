@@ -132,9 +132,15 @@ func (s *Store) components() *components { return &s.shared }
 // Validate returns all configuration problems joined in one error. It does not connect to the
 // database.
 func (s *Store) Validate() error {
-	if s == nil || (s.work == nil && s.configErr == nil) {
+	if s == nil {
 		return errNoStore
 	}
+
+	isZeroValue := s.work == nil && s.configErr == nil // New sets configErr if work is nil
+	if isZeroValue {
+		return errNoStore
+	}
+
 	return s.configErr
 }
 

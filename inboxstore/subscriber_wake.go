@@ -191,7 +191,9 @@ func (ls *listeners) afterPostpone(claim *rowClaim, r *record, wait time.Duratio
 		ls.warnIfTopicUnsubscribed(r)
 	}
 
-	if alarms := ls.alarmsOf(r.key.Consumer); claim != nil && !claim.inRetryQueue {
+	alarms := ls.alarmsOf(r.key.Consumer)
+	wasAccepted := claim != nil && !claim.inRetryQueue
+	if wasAccepted {
 		alarms.accepted.add(wait)
 	} else {
 		alarms.retries.add(wait)

@@ -186,9 +186,9 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 
 	case p.usesRecordKeys():
 		// The message comes from Kafka, and its record's key is its ordering key.
-		hold := &delivery.FromContext(msg.Context()).Ordering
-		policy.OrderingKey = hold.RecordKeys.Record
-		if hold.LeavesUnacked { // the message must not move to the retry queue
+		ordering := &delivery.FromContext(msg.Context()).Ordering
+		policy.OrderingKey = ordering.RecordKeys.Record
+		if ordering.LeavesUnacked { // the message must not move to the retry queue
 			policy.Aside = false
 			policy.Crowded = nil
 		}
@@ -235,14 +235,14 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 // in the setup, which join logs once.
 func (h *handler) joinSubscriberTx(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
-	with, found := h.subscriberTx.Join(ctx)
+	joined, found := h.subscriberTx.Join(ctx)
 	if found {
-		return with, true
+		return joined, true
 	}
 
 	// A message from the inbox has not passed through the subscriber, so it has no transaction to join.
 	if p.spec.cfg.Joiner == nil || delivery.RouteIn(ctx).FromInbox {
-		return with, false
+		return joined, false
 	}
 
 	h.logNoTransactionOnce.Do(func() {
@@ -255,7 +255,7 @@ func (h *handler) joinSubscriberTx(ctx context.Context) (uow.Joined, bool) {
 		logNoTransactionToJoin.Log(h.router.logger, uow.ErrNoTransaction, fields)
 	})
 
-	return with, false
+	return joined, false
 }
 
 // requeue nacks a message that was not handled. Where a plain nack would dead-letter or discard the message,

@@ -87,8 +87,8 @@ func (r *Router) hasRunningHandler(consumer string) bool {
 
 		// The handler's inbox queues can belong to other
 		// consumers.
-		for _, a := range h.inboxQueues {
-			if a.consumer == consumer {
+		for _, queue := range h.inboxQueues {
+			if queue.consumer == consumer {
 				return true
 			}
 		}
@@ -154,9 +154,11 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 
 	// With a Joiner, the handler joins a transaction that the subscriber has begun for the message. That transaction
 	// stays open while the message is held, so the hold must be short.
-	if p.spec.cfg.Joiner != nil {
+	joinsTransaction := p.spec.cfg.Joiner != nil
+	inboxCanRedeliver := p.receivesStored && hasRetryQueue
+	if joinsTransaction {
 		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
-	} else if !plan.BrokerRetainsMessage && p.receivesStored && hasRetryQueue {
+	} else if !plan.BrokerRetainsMessage && inboxCanRedeliver {
 		// A subscriber can add context values that are lost when the message is stored. The handler could fail
 		// without them, so such a message is held instead.
 		plan.Store = h.storingKeepsOrder(msg, d.Ordering) && !introspect.HasOwnValues(d.Context, d.Subscription)
@@ -180,7 +182,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 		plan.HoldLimit = unlimited
 		plan.StoreBeforeNack = hasRetryQueue
 
-	case !plan.BrokerRetainsMessage && p.hasInbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
+	case !plan.BrokerRetainsMessage && p.hasInbox && !joinsTransaction && p.transport.AckDeadline == 0:
 		// Each nack could count toward a delivery limit, and no known ack deadline requires one, so the message is
 		// never nacked. If the broker has a deadline after all and redelivers it, the inbox skips the duplicate.
 		plan.HoldLimit = unlimited
@@ -194,14 +196,14 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 //
 // hold is the delivery's setting for the backoff of an ordered subscription. Its Key is the ordering key that the
 // router generates for a partition or topic, and its Unacked keeps messages in the broker instead of storing them.
-func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.OrderingPlan) bool {
+func (h *handler) storingKeepsOrder(msg *message.Message, ordering delivery.OrderingPlan) bool {
 	p := &h.plan
 	switch {
 	case p.ordersByKey: // later messages with its key queue behind it
 		return true
 	case h.retryPolicy(msg).Aside: // a failure would store it too
 		return true
-	case hold.DefaultKey != "" && !hold.LeavesUnacked: // later messages queue behind its generated key
+	case ordering.DefaultKey != "" && !ordering.LeavesUnacked: // later messages queue behind its generated key
 		return true
 	case p.onBackoff == failHold: // ordering matters, and no key would keep later messages behind it
 		return false

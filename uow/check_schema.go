@@ -129,6 +129,7 @@ func (w *UnitOfWork) readText(ctx context.Context, query string, text *string) e
 		if err != nil {
 			return err
 		}
-		return scanFirstRow(ctx, conn, query, nil, text)
+		var noArgs []any
+		return scanFirstRow(ctx, conn, query, noArgs, text)
 	})
 }

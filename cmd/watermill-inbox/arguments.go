@@ -43,12 +43,12 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 			return nil, nil, cli.StrayCharactersError(fmt.Sprint("argument ", v.index+1), v.text)
 		}
 
-		selector, selects := messages.NewSelector(cmd, v.flag, v.text)
-		if selects {
+		selector, isSelector := messages.NewSelector(cmd, v.flag, v.text)
+		if isSelector {
 			selectors = append(selectors, selector)
 		}
 
-		keepAsTyped := selects || messages.IsSearchFlag(cmd, v.flag) || v.namesFile()
+		keepAsTyped := isSelector || messages.IsSearchFlag(cmd, v.flag) || v.namesFile()
 		if keepAsTyped {
 			args[v.index] = v.prefix + v.text
 		}

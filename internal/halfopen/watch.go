@@ -71,7 +71,9 @@ func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 // armInterrupt arranges for w.interrupt to be called when w.lastCallCtx is canceled. That requires both OnCancel and
 // the start of run, which can happen in either order, so both call it. w.mu must be held.
 func (w *Watch) armInterrupt() {
-	if w.lastCallCtx == nil || w.stopRun == nil || w.stopped {
+	onCancelCalled := w.lastCallCtx != nil
+	runStarted := w.stopRun != nil
+	if !onCancelCalled || !runStarted || w.stopped {
 		return
 	}
 	if w.interrupt == nil {
@@ -168,7 +170,7 @@ func (w *Watch) watchCurrentCall(watching context.Context) {
 			c.checksSinceCancel++
 		}
 
-		s := m.recentServerCheck()
+		serverCheck := m.recentServerCheck()
 
 		// The response arrived during the check, so the server's list says nothing about this call.
 		if unanswered.Err() != nil {
@@ -182,7 +184,7 @@ func (w *Watch) watchCurrentCall(watching context.Context) {
 		// The pool's timeout can change during the call. A shorter one applies, because the monitor has confirmed a
 		// fault or its extension has lapsed. A longer one is meant for retries, so it does not apply.
 		c.timeout = min(c.timeout, m.callTimeout())
-		c.addCheck(s, time.Since(w.checkedOutAt))
+		c.addCheck(serverCheck, time.Since(w.checkedOutAt))
 
 		if c.failsReadiness() && !countsAsBlocked {
 			countsAsBlocked = true

@@ -110,7 +110,8 @@ func checkContexts(withValue func(context.Context, any, any) context.Context) er
 // before it reads those values once and reuses them.
 func HasOnlyKeys(ctx context.Context, known func(key any) bool) bool {
 	for t, key := range contextEntries(ctx, nil) {
-		if !known(key) && t != reflect.TypeOf(context.Background()) {
+		isBackground := t == reflect.TypeOf(context.Background())
+		if !known(key) && !isBackground {
 			return false
 		}
 	}

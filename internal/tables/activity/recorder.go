@@ -103,7 +103,8 @@ func StartRecording(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop 
 // gauges and the recording.
 func StartAndChainStop(work *uow.UnitOfWork, stop *func()) {
 	stopOther := *stop
-	stopRecording := StartRecording(work, nil)
+	var noLogger watermill.LoggerAdapter
+	stopRecording := StartRecording(work, noLogger)
 
 	*stop = func() {
 		stopOther()
