@@ -34,7 +34,7 @@ type box struct {
 	// A dialect that was copied from an earlier release may lack these statements of console.sql.
 	hasIndexedListStatement bool // lists unfinished messages through the indexes of migration 5
 	hasDelayedStatement     bool // counts the messages that are not yet due
-	hasPreviewsStatement    bool
+	hasPreviewsStatement    bool // reads the beginnings of payloads for a list
 	hasNextTopicStatement   bool
 }
 
@@ -94,7 +94,8 @@ func (b *box) queryEach(ctx context.Context, name string, args []any, each func(
 		return each(scan)
 	}
 
-	// Do calls attempt again after a retryable error. If rows have arrived, that call only repeats the first result.
+	// After a retryable error, the unit of work calls attempt once more. If rows have already arrived, that call skips
+	// the query, and returns the error of the first call.
 	var queryErr error
 	attempt := func(ctx context.Context) error {
 		if !receivedRow {
@@ -118,8 +119,8 @@ func (b *box) queryEach(ctx context.Context, name string, args []any, each func(
 }
 
 // inSharedTransaction runs fn, which may read both boxes, so that its queries share one read-only transaction and set
-// the planner settings only once; see [sqlrun.Runner.InSharedReadTx]. fn can run twice, because Share repeats it without a
-// transaction after some failures.
+// the planner settings only once; see [sqlrun.Runner.InSharedReadTx]. That method repeats fn without a transaction
+// after some failures, so fn can run twice.
 //
 // It begins no transaction if the boxes have separate units of work. These may use the same pool of one connection,
 // and a query of the second box would then wait for the connection that the transaction of the first box holds.

@@ -89,13 +89,15 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 
 		d := p.message
 
-		// Offer the actions of the list that has the message's state, except those that cannot change this message.
+		// Offer the actions of the list that has the message's state, except those that cannot change this message. For
+		// a state without a list, lookupTab returns the default list.
 		list, _ := lookupTab(b, d.ActionState())
 		doesNotApply := func(candidate action) bool { return !candidate.appliesToMessage(d) }
 		actions := slices.DeleteFunc(c.offeredActions(b, list, a), doesNotApply)
 
-		// "Self" is the relative URL of this page. "Raw" says that the page shows the stored payload, which can then
-		// be downloaded.
+		// assets/message.html reads these entries, and omits the parts of the page whose entries are missing. "Self" is
+		// the relative URL of this page. "Raw" says that the page shows the stored payload, which can then be
+		// downloaded.
 		data := map[string]any{
 			"Self":     fmt.Sprintf("%s/%d", b.name, d.Seq),
 			"Box":      b.name,
@@ -129,7 +131,7 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 	}
 }
 
-// readMessageInPath returns the message whose number is in the path of r, with its payload.
+// readMessageInPath returns the message whose number is in the path of r, with its payload. It checks no permission.
 func (b *box) readMessageInPath(ctx context.Context, r *http.Request) (seq int64, d messageDetail, err error) {
 	seq, err = parseMessageNumber(r)
 	if err != nil {
@@ -140,7 +142,8 @@ func (b *box) readMessageInPath(ctx context.Context, r *http.Request) (seq int64
 	return seq, d, err
 }
 
-// downloadHandler returns the handler that serves a payload as a download.
+// downloadHandler returns the handler that serves a payload as a download. Its route checks that the user may see
+// payloads.
 func (c *console) downloadHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
@@ -167,6 +170,6 @@ func (c *console) downloadHandler(b *box) func(http.ResponseWriter, *http.Reques
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d"`, b.name, d.Seq))
 		w.Header().Set("Content-Length", strconv.Itoa(len(d.Payload)))
-		_, _ = w.Write(d.Payload)
+		_, _ = w.Write(d.Payload) // the response has begun, so an error cannot be shown
 	}
 }

@@ -54,8 +54,9 @@ type previewSource struct {
 	fits bool // the message is small enough for a preview
 }
 
-// readPreviewSources reads what the previews of the stored messages among rows need. It returns nothing
-// if the user may not see payloads, or if a custom dialect lacks the statement.
+// readPreviewSources reads the size and the beginning of the payload of each stored message among rows. It returns
+// nothing if the user may not see payloads, or if a custom dialect lacks the statement inbox_previews or
+// outbox_previews.
 func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a Access) (all []previewSource, err error) {
 	var seqs []int64
 	listed := map[int64]row{}

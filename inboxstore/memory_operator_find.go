@@ -75,8 +75,8 @@ func (o *memoryOperator) findByIdempotencyKey(l inbox.Lookup) []messageRef {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	// A holder is a message whose committed inbox row has the key. former has the retrying and dead messages that
-	// carry the key, but do not reserve it because they have no inbox row.
+	// A message holds the key if its committed inbox row has that key. A retrying or dead message can carry the key,
+	// but does not hold it, because such a message has no inbox row.
 	holding := map[messageRef]bool{}
 	retryingOrDead := map[messageRef]bool{}
 
@@ -87,7 +87,7 @@ func (o *memoryOperator) findByIdempotencyKey(l inbox.Lookup) []messageRef {
 	}
 
 	for _, row := range o.dedup.rows {
-		if row.lockedBy == nil {
+		if row.lockedBy == nil { // the row is committed
 			add(holding, row.key)
 		}
 	}
@@ -218,8 +218,9 @@ func (o *memoryOperator) deadAndRetryFacts(messageID string) (rows facts) {
 
 // originalFacts returns the originals that EditDead has saved for the ID. The caller holds the lock.
 func (o *memoryOperator) originalFacts(messageID string) (rows facts) {
-	// A SQL store keeps the original of an edited message as a processed row, with a suffix on the consumer's name
-	// and the editor in the first line of the error. rows.parseQueueNames recognizes it by that format.
+	// A SQL store keeps the original of an edited message as a processed row, with a numbered suffix on the consumer's
+	// name and the editor in the first line of the error. [facts.parseQueueNames] recognizes an original by that
+	// format, so the same number, 1, serves for every original.
 	for _, row := range o.originals {
 		if row.Envelope.Message.UUID == messageID {
 			f := fact{

@@ -69,7 +69,6 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 		}
 	}
 
-	// Failure counts and dead messages share one limit, so both loops count in dead.
 	for id, f := range rt.records.failures {
 		if canPurge(f.LastFailedAt, keep.failureCountAge(), deadOrFailures) {
 			delete(rt.records.failures, id)

@@ -25,8 +25,8 @@ import (
 //   - claim.inRetryQueue is set: the message is such a retry. It has no inbox row either.
 //   - Otherwise Accept stored the message. It has an inbox row, and stays in its own queue for a retry.
 //
-// A Memory cannot roll these changes back, so checks precede them. "The lock" is the mutex that all components
-// share.
+// claim.lease.Receipt is the lease token. A Memory cannot roll these changes back, so checks precede them. "The lock"
+// is the mutex that all components share.
 
 // memoryRetries counts the failures of a Memory, and retries, buries and replays its messages.
 type memoryRetries struct {
@@ -73,6 +73,7 @@ func (rs *memoryRetries) postpone(
 	rs.countMu.Lock()
 	defer rs.countMu.Unlock()
 
+	// The ID is checked first, because a Memory cannot roll back the count.
 	opts := optionsOf(ctx)
 	if err := rs.requireIDNotTaken(claim, newRecord(p, opts)); err != nil {
 		return 0, 0, err
@@ -286,8 +287,9 @@ func (rs *memoryRetries) bury(
 			return err
 		}
 
-		// If the hook is recorded under another ID than the row, the row is a second copy of the message with that
-		// ID. If that message is processed or accepted, the copy is a duplicate, and must not become dead.
+		// hook.key deduplicates the hook, and d.MessageID names the dead row. If the two IDs differ, the row is a
+		// second copy of the message with the hook's ID. If that original is processed or accepted, the copy is a
+		// duplicate, and must not become dead.
 		if id := hook.key.MessageID; id != d.MessageID {
 			original := inbox.Key{Consumer: d.Consumer, MessageID: id}
 			if err := original.Validate(); err != nil {
@@ -334,7 +336,7 @@ func (rs *memoryRetries) requireUnusedKey(ctx context.Context, key inbox.Key) er
 }
 
 // reserveAccepted checks that claim is still the lease of a message that Accept stored, and extends
-// that lease beyond the dead hook's timeout.
+// that lease beyond the dead hook's timeout. It returns [inbox.ErrInFlight] if the lease is lost.
 func (rs *memoryRetries) reserveAccepted(ctx context.Context, claim *rowClaim, _ *record) error {
 	const leaseForHook = time.Minute
 	renewed, err := rs.queue.forConsumer(claim.key.Consumer).Renew(ctx, []outboxstore.Lease{claim.lease}, leaseForHook)
@@ -440,7 +442,7 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 	}
 
 	e := d.row().Envelope
-	e.Topic = cmp.Or(e.Topic, d.key.Consumer)
+	e.Topic = cmp.Or(e.Topic, d.key.Consumer) // the queue is an outbox, which requires a topic
 	e.DueAt = time.Now()
 	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
 
@@ -449,7 +451,7 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		if err != nil {
 			return err
 		}
-		if results[0].Outcome != outboxstore.Enqueued {
+		if results[0].Outcome != outboxstore.Enqueued { // another message has the ID or idempotency key
 			return nil
 		}
 

@@ -13,7 +13,7 @@ import (
 
 // This file keeps a Memory's failure counts: for each message, the number of failed deliveries and the last error.
 // The stages use the count to choose the backoff, and to decide when a message is dead. They can also count a
-// delivery provisionally, before its handler runs, so that a crash counts as an attempt.
+// delivery provisionally, before its handler runs (opts.CountsInAdvance), so that a crash counts as an attempt.
 
 // Fail behaves like [Store.Fail].
 func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
@@ -59,17 +59,16 @@ func (rs *memoryRetries) countFailure(ctx context.Context, f inbox.Failure, opts
 		rs.records.failures[id] = known
 	}
 
-	// Counted means that this delivery was counted before its handler ran. That count may have been deleted since.
+	// f.Counted means that this delivery has a provisional count. It is counted again only if that count has since been
+	// deleted.
 	if !f.Counted || known.Attempts == 0 {
 		known.Attempts++
 	}
 
-	// attemptNumber limits the count to the one that this delivery got before its handler ran, if it got one.
-	//
-	// The count is taken back within the message's grace period, or if the broker has redelivered the message before
-	// its backoff has passed. Rapid redeliveries would otherwise use up its attempts. uncountedPeriod returns for how
-	// long after the first failure that applies.
 	attempts = opts.attemptNumber(known.Attempts)
+
+	// The count is taken back within the message's grace period, or if the broker has redelivered the message before
+	// its backoff has passed. Rapid redeliveries would otherwise use up the message's attempts.
 	if period := opts.uncountedPeriod(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
 		known.Attempts--
 		attempts--
@@ -86,13 +85,14 @@ func (rs *memoryRetries) countFailure(ctx context.Context, f inbox.Failure, opts
 	return attempts, nil
 }
 
-// refreshIfAlreadyStored returns an error if a failure must not be counted, because the broker has redelivered a message
-// that the inbox already stores unchanged. The stored message has its own schedule of retries, and counting the
-// redeliveries too would use up its attempts early. opts.Copy is the delivered message, or nil if no check is needed.
+// refreshIfAlreadyStored returns an error if a failure must not be counted, because the broker has redelivered a
+// message that the inbox already stores unchanged. The stored message has its own schedule of retries, and counting the
+// redeliveries too would use up its attempts early. opts.BrokerMessage is the delivered message, or nil if no check is
+// needed.
 //
-// If it returns [delivery.ErrAlreadyStored] for a delivery whose handler has failed,
-// it first passes that delivery to enqueue. The stored retry can then take the delivery's metadata and idempotency
-// key, which the producer may have corrected. A provisional count, made before the handler runs, writes nothing.
+// Before it returns [delivery.ErrAlreadyStored] for a delivery whose handler has failed, it passes that delivery to
+// enqueue. The stored retry can then take the delivery's metadata and idempotency key, which the producer may have
+// corrected. For a provisional count, it writes nothing.
 func (rs *memoryRetries) refreshIfAlreadyStored(opts callOptions) error {
 	if opts.BrokerMessage == nil {
 		return nil
@@ -104,8 +104,8 @@ func (rs *memoryRetries) refreshIfAlreadyStored(opts callOptions) error {
 	r := newRecord(*opts.BrokerMessage, opts)
 	id := messageIdentityOf(opts.BrokerMessage.Key)
 
-	// The inbox stage will skip this delivery as a duplicate of the accepted message, so it needs no count in
-	// advance.
+	// The inbox stage will skip this delivery as a duplicate of the accepted message, so it needs no provisional
+	// count.
 	if row := rs.dedup.rows[id]; opts.CountsInAdvance && row != nil && row.isAccepted() {
 		return delivery.ErrAlreadyStored
 	}
@@ -132,8 +132,8 @@ func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error 
 // uncount takes back a count that was made before the handler ran, for a delivery that has not failed after all. It
 // deletes the record at zero.
 //
-// keepRecord is set if the delivery was a redelivery of a message that the inbox stores. The two share one record, so
-// a count of 1 then stays for the stored message.
+// retainFirstCount is set if the broker has redelivered a message that the inbox stores. The redelivery and the stored
+// message share one record, so a count of 1 then stays for the stored message.
 func (rs *memoryRetries) uncount(id identity, retainFirstCount bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -206,8 +206,8 @@ func (rs *memoryRetries) failureCount(_ context.Context, key inbox.Key) (int, er
 	return 0, nil
 }
 
-// extendGrace moves the first failure of the consumer's messages forward by the length of a pause that began
-// at since, at most to now. The pause then does not use up their grace periods.
+// extendGrace moves the first failure of the consumer's messages forward by the length of a pause that began at since,
+// at most to now. The pause then does not use up their grace periods.
 //
 // A grace period is the time after the first failure in which further failures do not count as attempts.
 func (rs *memoryRetries) extendGrace(consumer string, since time.Time) {

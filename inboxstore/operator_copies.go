@@ -16,7 +16,7 @@ import (
 // state it is in, and which inbox rows must exist so that its redeliveries are skipped. It changes nothing itself.
 //
 // A middleware can make a message need several inbox rows. It can change the ID before the inbox stage, to the
-// inner ID, or split the message into parts with separate IDs.
+// "inner ID", or split the message into parts with separate IDs.
 
 // messageRows holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
 type messageRows struct {
@@ -28,7 +28,7 @@ type messageRows struct {
 	renames           renameTimes // for recognizing the rows of a consumer's former name
 }
 
-// rowsOfConsumer selects the rows of one consumer. renames may be nil.
+// rowsOfConsumer selects one consumer's rows from those of the message with the given id. renames may be nil.
 func (rows facts) rowsOfConsumer(consumer, id string, renames renameTimes) *messageRows {
 	c := &messageRows{consumer: consumer, id: id, allConsumers: rows, renames: renames}
 	for i := range rows {
@@ -125,8 +125,8 @@ func (c *messageRows) partKeys(row *fact) (keys []inbox.Key) {
 	return keys
 }
 
-// reserveKeys calls reserveKey for the keys of a message that is being canceled. A processed part does not make
-// the cancellation too late, because the other parts can still be stopped.
+// reserveKeys calls reserveKey for each key of a message that is being canceled, and stops at the first error. It
+// ignores the error that a part is already processed, because the other parts can still be stopped.
 func (c *messageRows) reserveKeys(row *fact, reserveKey func(inbox.Key) error) error {
 	own := c.ownKeys(row)
 	for i, key := range append(own, c.partKeys(row)...) {
@@ -143,7 +143,7 @@ func (c *messageRows) reserveKeys(row *fact, reserveKey func(inbox.Key) error) e
 }
 
 // ownKeys returns the keys for the row's ID and, if a middleware has changed that ID, for the inner ID. The
-// idempotency key was computed for the inner message, so only that key gets it.
+// idempotency key was computed for the message with the inner ID, so it then belongs only to the key with that ID.
 func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
 	inner := key
@@ -179,7 +179,7 @@ func (c *messageRows) renamedAt() (at time.Time) {
 
 // inboxRowTime returns the time for the inbox row of a canceled message, which is usually now. If c.consumer is a
 // former name, the consumer with the new name honors only the inbox rows that precede the rename. The row is then
-// dated just before the rename, so that this consumer skips the message too.
+// dated just before the rename, so that the consumer with the new name skips the message too.
 func (c *messageRows) inboxRowTime() time.Time {
 	if renamed := c.renamedAt(); !renamed.IsZero() {
 		return renamed.Add(-time.Microsecond)
@@ -187,12 +187,12 @@ func (c *messageRows) inboxRowTime() time.Time {
 	return c.now
 }
 
-// renameTimes holds the time at which each renamed consumer first used its name.
+// renameTimes maps the new name of each renamed consumer to the time of that name's first use.
 type renameTimes map[string]time.Time
 
 // isRowOfFormerName reports whether consumer wrote the row f under its former name. The database does not
 // record that name, but it differs from the current name only by a service prefix. Rows written
-// after the rename belong to another service.
+// after the rename belong to another service. A dead hook's row only deduplicates that hook, so it never qualifies.
 func (r renameTimes) isRowOfFormerName(consumer string, f fact) bool {
 	renamed, ok := r[consumer]
 	if !ok || !f.at.Before(renamed) || rowformat.IsDeadHookConsumer(f.Consumer) {

@@ -17,7 +17,10 @@ import (
 
 // This file changes the state of a stored message by locking its row, changing the record, and writing it back. The
 // parameter claim is the lease of the subscriber that has delivered the message, or nil if it came directly from a
-// broker.
+// broker. Unless its comment says otherwise, a function runs in the transaction of ctx.
+//
+// A consumer's "main queue" has the consumer's name, and holds its accepted and dead messages. Its retry queue holds
+// the retries of a broker's messages.
 
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
 // implementation: [inPlaceTransitions], or [copyingTransitions] if the dialect lacks those files.
@@ -48,6 +51,8 @@ func insertRetry(ctx context.Context, t transitions, r *record, wait time.Durati
 		return err
 	}
 
+	// The statement inserts the row. If the row exists, it instead ends its lease, and sets its error, attempt count
+	// and due time.
 	var contentType, source, occurredAt any // NULL, because a broker's message lacks them
 	return t.enqueue(ctx, r, escape, "postpone", escape(r.lastError.String), r.attempts,
 		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(),
@@ -63,8 +68,9 @@ type inPlaceTransitions struct {
 	hasBulkSQL bool // the dialect has bulk.sql
 }
 
-// enqueue runs a statement that adds a message from a broker to the retry queue. The message
-// replaces earlier copies with the same ID, because its producer may have corrected it:
+// enqueue runs the named statement, which adds a message from a broker to the retry queue. Its arguments are
+// [record.contentArgs] followed by args. The message replaces earlier copies with the same ID, because its producer may
+// have corrected it:
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
@@ -125,8 +131,8 @@ func (s *inPlaceTransitions) reschedule(
 	wait time.Duration,
 	escape escapeFunc,
 ) error {
-	// An accepted message got its final key from Accept. A broker's message may have been stored with an estimate,
-	// which lockWithFailure corrects below.
+	// An accepted message got its final idempotency key from Accept. A broker's message may have been stored with an
+	// estimate of that key, which lockWithFailure corrects below.
 	if !claim.inRetryQueue {
 		return s.rows.postponeAgain(ctx, claim, failed, wait, escape)
 	}
@@ -179,7 +185,9 @@ func (s *inPlaceTransitions) buryFromBroker(
 // buryUndecodable marks the stored message that rejection refers to as dead. If the row is a delayed
 // retry and another delivery has already processed the message, it deletes the row instead.
 //
-// The subscriber calls it for a row that cannot be decoded, and so never reaches a handler. No dead hook runs.
+// The subscriber calls it for a row that cannot be decoded, and so never reaches a handler. No dead hook runs. In a
+// separate transaction, buryUndecodable counts the rejection as an attempt, deletes the failure count, and adds the
+// error to the message's history.
 func (s *inPlaceTransitions) buryUndecodable(ctx context.Context, rejection outboxstore.Rejection) error {
 	return writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)
@@ -203,8 +211,8 @@ func (s *inPlaceTransitions) buryUndecodable(ctx context.Context, rejection outb
 	})
 }
 
-// giveUp marks a message as dead and returns its consumer. The message must be retrying or be in
-// the retry queue, and must not be running. Otherwise giveUp returns [inbox.ErrInFlight].
+// giveUp marks a message as dead, deletes its failure count, and returns its consumer. The message must be retrying or
+// be in the retry queue, and must not be running. Otherwise giveUp returns [inbox.ErrInFlight].
 func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, escape escapeFunc) (consumer string, err error) {
 	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
 	if err != nil {
@@ -256,7 +264,9 @@ func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, escape esc
 	// Dead rows are in the consumer's main queue, wherever they came from.
 	r.queue = r.key.Consumer
 	r.state = storedDead
-	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
+
+	// Invalid makes a retry run only the dead hook, and not the handler. A replay must not inherit that restriction.
+	r.origin.Invalid = ""
 
 	const noDelay = 0
 	return s.update(ctx, r, noDelay, escape)
@@ -271,7 +281,8 @@ func (s *inPlaceTransitions) replay(ctx context.Context, seqs []int64) (consumer
 	return s.replayEach(ctx, seqs)
 }
 
-// replayEach implements replay with statements for single rows.
+// replayEach implements replay by locking one row at a time. It skips rows that are not dead. A broker's message moves
+// to the retry queue, and any other message is accepted again.
 func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	var accepted []int64 // consecutive accepted messages are replayed together
 	replayCollected := func() error {
@@ -323,10 +334,10 @@ func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (cons
 	return consumers, err
 }
 
-// replayFromBroker replays a dead message that came from a broker, by moving its locked row to the
-// retry queue. The message stays dead if one with the same ID or idempotency key is already
-// processed or accepted. Concurrent deliveries need no check here, because the replayed message is
-// deduplicated when it is delivered.
+// replayFromBroker replays a dead message that came from a broker, by moving its locked row to the retry queue and
+// deleting its failure count. The message stays dead if one with the same ID or idempotency key is already processed or
+// accepted. Concurrent deliveries need no check here, because the replayed message is deduplicated when it is
+// delivered.
 func (s *inPlaceTransitions) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
 	state, _, err := s.dedup.find(ctx, r.confirmedKey())
 	if err != nil {
@@ -350,9 +361,9 @@ func (s *inPlaceTransitions) replayFromBroker(ctx context.Context, r *record) (r
 	return true, err
 }
 
-// lock locks and loads the stored message in row lease.Seq. If lease has a token, the row's token
-// must match it. If it has none, the row must not have an unexpired lease. lock returns
-// [inbox.ErrInFlight] if that condition fails or the row does not exist.
+// lock locks and loads the stored message in row lease.Seq. If lease has a token (lease.Receipt), the row's token must
+// match it. If it has none, the row must not have an unexpired lease. lock returns [inbox.ErrInFlight] if that
+// condition fails or the row does not exist.
 func (s *inPlaceTransitions) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
 	found, err := s.db.Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockScanDest()...)
@@ -381,7 +392,9 @@ func (s *inPlaceTransitions) lockWithFailure(ctx context.Context, claim *rowClai
 	return r, nil
 }
 
-// update saves r to its row, which the caller has locked, and ends the row's lease.
+// update saves the queue, state, tenant, idempotency key, metadata, error and attempt count of r to its row, which the
+// caller has locked. It also ends the row's lease, makes the row due after delay, and sets the finish time of a dead
+// row.
 func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.Duration, escape escapeFunc) error {
 	_, err := s.db.Exec(ctx, "update_record", r.seq, r.queue, r.state, r.key.Tenant, nullable(r.key.IdempotencyKey),
 		escape(r.metadata()), escape(r.lastError.String), r.attempts, delay.Microseconds())

@@ -94,7 +94,8 @@ func (s *Store) build() error {
 		return err
 	}
 
-	// The inbox's queues are an outbox queue with other statements. Its Validate also checks LockWait and MaxPayload.
+	// The inbox's queues run on an outbox store that uses stored.sql instead of outbox.sql. stored.Validate also checks
+	// the options LockWait and MaxPayload.
 	stored := outboxstore.NewQueue(s.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql"},
 		outboxstore.LockWait(s.lockWait), outboxstore.MaxPayload(s.maxPayload))
 	if err := s.db.Err(); err != nil {
@@ -114,7 +115,7 @@ func (s *Store) build() error {
 	s.retention = newSQLRetention(s.db, s.dedup, facts.marks, s.queue.expiries, s.retries.failures.history)
 	s.operator = newSQLOperator(s.db, s.dedup, s.queue, s.retries, s.retention, facts, paused)
 	s.shared = components{
-		storeID:   s.work,
+		storeID:   s.work, // stores on the same unit of work count as one store
 		queue:     s.queue,
 		retries:   s.retries,
 		ordering:  s.ordering,

@@ -22,7 +22,7 @@ type retryListener struct {
 	consumer, topic string
 	queue           retryQueue
 	logger          watermill.LoggerAdapter
-	noKeyedRetries  atomic.Bool // the retry queue had no row with an ordering key, and this process has not added to it since
+	noKeyedRetries  atomic.Bool // wakeBlocked found no retry with an ordering key; cleared by wakeRetries
 	topicWarning    sync.Once   // limits the warning of warnIfTopicUnsubscribed
 }
 
@@ -62,7 +62,8 @@ func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 	return alarms
 }
 
-// subscribe lets the alarms run until stop is called.
+// subscribe counts one more subscription in both alarms, until stop is called. An alarm wakes its queue only while it
+// has a subscription.
 func (q queueAlarms) subscribe() (stop func()) {
 	q.accepted.update(1)
 	q.retries.update(1)
@@ -140,8 +141,9 @@ func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 // nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
 // extra queries.
 func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
-	// The flag is set before the query, so that a row that is added meanwhile clears it again. It stays set only if
-	// the query finds no row with an ordering key.
+	// The flag is set before the query. If it were set afterward, it could overwrite the clearing by a concurrent
+	// wakeRetries, and hide that call's new row. The flag stays set only if the query finds no row with an ordering
+	// key.
 	if l.noKeyedRetries.Swap(true) {
 		return
 	}
@@ -156,7 +158,7 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
 		return
 	}
 
-	if found {
+	if found { // no such retry is due yet, so the next call must query again
 		l.noKeyedRetries.Store(false)
 	}
 }
@@ -175,6 +177,8 @@ func findKeyedRetries(ctx context.Context, store *components, consumer string) (
 		return found, found, err
 	}
 
+	// first_keyed reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and false
+	// only if no such row is due.
 	found, err = s.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
 	return found, due, err
 }
@@ -182,8 +186,9 @@ func findKeyedRetries(ctx context.Context, store *components, consumer string) (
 // afterPostpone is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
 //
-// If a subscriber has delivered the message, claim is its lease, which is told that the outcome is stored. Otherwise
-// afterPostpone warns if no subscription would receive the retry.
+// If a subscriber has delivered the message, claim is its lease. afterPostpone then records in claim that the failure
+// is stored, so that the subscriber leaves the row unchanged after the ack or nack. Otherwise afterPostpone warns if no
+// subscription would receive the retry.
 func (ls *listeners) afterPostpone(claim *rowClaim, r *record, wait time.Duration) {
 	if claim != nil {
 		claim.noteFailureStored()
@@ -203,8 +208,8 @@ func (ls *listeners) afterPostpone(claim *rowClaim, r *record, wait time.Duratio
 // afterBury is called after a message was marked as dead. If the message has an ordering key, it wakes
 // the subscribers so that they deliver the next message with that key.
 //
-// Like afterPostpone, it also tells the lease that the outcome is stored, or warns if no subscription would receive a
-// replay.
+// Like afterPostpone, it also records in claim that the failure is stored. For a message that came directly from a
+// broker, it warns instead if no subscription would receive a replay.
 func (ls *listeners) afterBury(claim *rowClaim, r *record) {
 	if claim != nil {
 		claim.noteFailureStored()

@@ -35,14 +35,15 @@ func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, mustStayUnack
 	p.ends.Set(idOnlyKey(key), backoffEnd{Time: time.Now().Add(wait), mustStayUnacked: mustStayUnacked})
 }
 
+// beginUnacked begins the backoff of a message that cannot move to the retry queue. Its next delivery then waits out
+// the backoff unacked, even if that delays other messages; see [holder.awaitEarlierBackoff].
 func (p *unackedBackoffs) beginUnacked(key inbox.Key, wait time.Duration) {
 	const mustStayUnacked = true
 	p.begin(key, wait, mustStayUnacked)
 }
 
-// remaining returns the remaining backoff of a message.
-//
-// It deletes a backoff that has ended, unless a concurrent delivery has begun a new backoff.
+// remaining returns the remaining backoff of a message, or 0 if it has none, and the flag that begin has stored. It
+// deletes a backoff that has ended, unless a concurrent delivery has begun a new backoff.
 func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, mustStayUnacked bool) {
 	end, found := p.ends.Get(idOnlyKey(key))
 	if !found {
@@ -60,8 +61,8 @@ func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, mustStay
 func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(idOnlyKey(key)) }
 
 // failureCounts holds one number per message between its deliveries in this process, and returns 0 for an unknown
-// message. [attemptsStage] uses it for counts that the store lacks, such as nacks, or that a joined transaction cannot
-// see.
+// message. [attemptsStage] uses it for counts that the store lacks, such as nacks, and for stored counts that are newer
+// than the snapshot of a subscriber's transaction.
 type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
 
 func (f *failureCounts) get(key inbox.Key) int {

@@ -30,7 +30,7 @@ const successesPerWorker = 64
 // calls succeed quickly. There are none if the application has set Workers. There are also none for a publisher that
 // writes to a database, for which setWorkerRange sets c.Workers to the minimum.
 //
-// Call it before setDefaults, after which an unset Workers can no longer be recognized.
+// Call it before setDefaults, which replaces an unset Workers with maxDefaultWorkers.
 func (c *ForwarderConfig) setWorkerRange(publisher message.Publisher) (optional int) {
 	if c.Workers != 0 {
 		return 0
@@ -68,8 +68,8 @@ func (s *forwarderSession) adjustWorkerLimit(took time.Duration, err error) {
 	}
 }
 
-// startWorkers starts as many workers as the queued entries need, up to the limit. The caller must
-// hold r.mu.
+// startWorkers starts workers until each queued or active entry has one, or the limit is reached. The caller must hold
+// r.mu.
 func (r *forwarderRun) startWorkers() {
 	for !r.stopping && r.runningWorkers < min(r.queuedEntries+r.activeEntries, r.workerLimit()) {
 		r.startWorker()

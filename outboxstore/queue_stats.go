@@ -37,8 +37,8 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 }
 
 // stats counts the pending, leased and dead rows of the outbox or of one inbox queue, and stops counting at
-// [StatsLimit]. The last column is how long the oldest unclaimed row has been due, in microseconds. It can be NULL if
-// no row is due, which gives an age of 0.
+// [StatsLimit]. The statement's last column is how long the oldest unclaimed row has been due, in microseconds. It can
+// be NULL if no row is due, which gives an age of 0.
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	var age sql.NullInt64
@@ -63,7 +63,7 @@ func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 // Until stop is called, Observe also saves the activity counts that the console shows, as
 // [Forwarder.Run] does. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
-	// The return statement first sets stop to the function that unregisters the gauges. The deferred Accompany then
+	// The return statement first sets stop to the function that unregisters the gauges. The deferred call then
 	// starts saving the activity counts, and replaces stop with a function that ends both.
 	defer activity.StartAndChainStop(s.UnitOfWork(), &stop)
 	return registerGauges(provider, s.Stats, s)

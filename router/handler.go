@@ -77,6 +77,7 @@ func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 		return err
 	}
 
+	// A renamed consumer must also skip the messages that it has processed under its former name.
 	if p.hasInbox && p.formerName != "" && r.store.renames != nil {
 		h.formerLookup = &formerNameLookup{
 			router:      r,
@@ -102,7 +103,7 @@ func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 	}
 
 	// r.startingPublisher is this handler's publisher only while the handler subscribes. If the subscriber is
-	// unknown, start runs at the first message instead, and r.startingPublisher belongs to another handler.
+	// unknown, setUp runs at the first message instead, and r.startingPublisher belongs to another handler.
 	subscriberKnown := len(spec.subscriberLayers) > 0
 	if subscriberKnown {
 		h.warnOfUnusedDecorator(*r.startingPublisher.Load())
@@ -117,7 +118,8 @@ func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 		h.detectUnpublishableOutput(r.startingPublisher.Load())
 	}
 
-	// The check for unprefixed rows can log a warning, so the rejected warnings are collected after it.
+	// endLateStartup returns the warnings that Config.Strict rejects for a handler that was added after startup. The
+	// check for unprefixed rows can log such a warning, so it runs first.
 	checkErr := h.warnOfUnprefixedRows(ctx)
 	if err := errors.Join(checkErr, h.endLateStartup()); err != nil {
 		return err
@@ -137,11 +139,11 @@ func (h *handler) resolvePlan(ctx context.Context, spec handlerSpec) (err error)
 	h.plan = resolve(r.cfg, r.store, spec, spec.subscriberTraits())
 
 	// Several subscriptions to a queue compete for its messages, so a key's order is kept only if there is exactly
-	// one. The subscriber of package kafka, for which Records is set, always keeps that order.
+	// one. The subscriber of package kafka, which has OrdersRecordsByKey, always keeps that order.
 	p.ordersByKey = p.transport.OrdersRecordsByKey || h.keyOrderedSubscriptions.Load() == 1
 
-	// The name that resolve takes for a throttled consumer's former name can be that of its intake instead. Only the
-	// inbox's rows can tell the two apart.
+	// For a throttled consumer, the former name that resolve has derived may be the name of the consumer's intake
+	// instead. Only the inbox's rows can tell the two apart.
 	if spec.throttledName != "" {
 		p.formerName, err = h.throttledFormerName(ctx)
 		if err != nil {
@@ -163,7 +165,7 @@ func (h *handler) resolvePlan(ctx context.Context, spec handlerSpec) (err error)
 //
 // In the policy, Pauses is the backoff schedule. Aside stores a failed message in the retry queue, so that the broker
 // can deliver the next one. Without Aside, the message is held: it stays unacked during its backoff. Closing the
-// channel Crowded moves the held messages to the retry queue.
+// channel Crowded moves the held messages to the retry queue, and closing Ending nacks them.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	p := &h.plan
 	policy := p.brokerPolicy
@@ -232,7 +234,7 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 
 // joinSubscriberTx returns the subscriber's transaction, in which the unit of work then runs the handler. If there is
 // none, it returns false, and the handler runs in a separate transaction. With a configured Joiner, that is a mistake
-// in the setup, which join logs once.
+// in the setup, which joinSubscriberTx logs once.
 func (h *handler) joinSubscriberTx(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
 	joined, found := h.subscriberTx.Join(ctx)

@@ -85,8 +85,7 @@ func (r *Router) hasRunningHandler(consumer string) bool {
 			return true
 		}
 
-		// The handler's inbox queues can belong to other
-		// consumers.
+		// The handler's inbox queues can belong to other consumers.
 		for _, queue := range h.inboxQueues {
 			if queue.consumer == consumer {
 				return true
@@ -104,7 +103,7 @@ func (h *handler) Paused() bool {
 		return false
 	}
 
-	paused, _ := cache.PausedInTransaction(context.Background(), h.plan.name) // the delivery reports the error
+	paused, _ := cache.PausedInTransaction(context.Background(), h.plan.name) // a delivery reports any error
 	return paused
 }
 
@@ -136,9 +135,9 @@ func (h *handler) consumerForPause(msg *message.Message) string {
 // pausePlan decides how a message from the broker waits for the end of a pause. It is either stored in the retry
 // queue and acked, or held, which means that it stays unacked.
 //
-// A held message is nacked after plan.Hold, and is held again when it is redelivered. Many brokers count each nack
-// toward a delivery limit, so a long pause could make them drop the message. plan.Safe is set if that cannot happen.
-// Otherwise the message is stored if that keeps its order, or is held without a limit where possible.
+// A held message is nacked after plan.HoldLimit, and is held again when it is redelivered. Many brokers count each nack
+// toward a delivery limit, so a long pause could make them drop the message. plan.BrokerRetainsMessage is set if that
+// cannot happen. Otherwise the message is stored if that keeps its order, or is held without a limit where possible.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p := &h.plan
 	d := delivery.FromContext(msg.Context())
@@ -170,8 +169,8 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	switch {
 	case p.transport.Requeue != nil:
 		// The subscriber can requeue a message without dead-lettering it, as package rabbitmq does. If it also stops
-		// consuming during the pause, the requeued message stays in its queue, and is not nacked repeatedly. With
-		// InFlight 1, each replica can still store one more message before it stops.
+		// consuming during the pause, the requeued message stays in its queue, and is not nacked repeatedly. plan.Store
+		// stays as it is, so a replica can still store a message that arrives before it stops consuming.
 		if suspension != nil && suspension.RetainsBacklog {
 			plan.BrokerRetainsMessage = true
 		}
@@ -194,8 +193,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 // storingKeepsOrder reports whether msg can wait in the retry queue, because later messages either
 // queue behind it or may overtake it.
 //
-// hold is the delivery's setting for the backoff of an ordered subscription. Its Key is the ordering key that the
-// router generates for a partition or topic, and its Unacked keeps messages in the broker instead of storing them.
+// ordering.DefaultKey is the ordering key that the router generates for a partition or topic.
 func (h *handler) storingKeepsOrder(msg *message.Message, ordering delivery.OrderingPlan) bool {
 	p := &h.plan
 	switch {
@@ -208,7 +206,7 @@ func (h *handler) storingKeepsOrder(msg *message.Message, ordering delivery.Orde
 	case p.onBackoff == failHold: // ordering matters, and no key would keep later messages behind it
 		return false
 	case p.ordering == transport.Unknown:
-		// A wrapper hides the ordering. Flat or Concurrent then indicates an unordered subscriber inside it.
+		// A wrapper hides the ordering. Either of these traits then indicates an unordered subscriber inside it.
 		return p.transport.IsSingleSequence || p.transport.Concurrent
 	default:
 		return p.ordering == transport.Unordered

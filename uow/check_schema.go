@@ -36,7 +36,8 @@ func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error
 	return engine.Explain(ctx, w.dialect, w.readText, err)
 }
 
-// checkSchema implements CheckSchema. It also rejects an unsafe connection pooler and unsuitable MySQL settings.
+// checkSchema implements CheckSchema. It also rejects unsuitable MySQL settings and, for a database/sql pool, an unsafe
+// connection pooler.
 func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error {
 	if std, ok := w.beginner.(stdBeginner); ok {
 		if err := std.statements.rejectUnsafePooler(ctx); err != nil {

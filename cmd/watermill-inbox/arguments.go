@@ -29,15 +29,16 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		args[i] = cli.RemoveStrayCharacters(arg)
 	}
 
-	// Every argument is clean now, which Find needs to recognize the command. The command decides which values are
-	// selectors, so only the loop below can restore those.
+	// Find recognizes the command only in clean arguments, and only the command shows which values are selectors. All
+	// arguments are therefore cleaned first, and the loop below restores those that must stay as typed.
 	cmd, _, err := root.Find(args)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	for _, v := range findValues(cmd, typed) {
-		// Cleaning would turn such a positional argument into an empty one, which would hide the cause of the error.
+		// Cleaning empties an argument that has only stray characters. An error about an empty argument would hide that
+		// cause.
 		onlyStrayCharacters := v.text != "" && args[v.index] == ""
 		if v.flag == "" && onlyStrayCharacters {
 			return nil, nil, cli.StrayCharactersError(fmt.Sprint("argument ", v.index+1), v.text)
@@ -96,7 +97,7 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 		case arg == "--":
 			flagsEnded = true
 		case flag == nil || flag.NoOptDefVal != "":
-			// The flag is unknown, or needs no value.
+			// The flag is unknown, or needs no value, like a boolean flag.
 		case inline:
 			_, text, _ := strings.Cut(typed[i], "=")
 			values = append(values, argumentValue{index: i, flag: name, prefix: "--" + name + "=", text: text})
@@ -109,7 +110,8 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 	return values
 }
 
-// namesFile reports whether v belongs to a flag that takes a path, and is, as typed, the name of an existing file.
+// namesFile reports whether v belongs to a flag that takes a path, and is, as typed, the name of an existing file. A
+// SQLite DSN can have "file:" before that name.
 func (v argumentValue) namesFile() bool {
 	switch v.flag {
 	case "dsn", "config", "payload", "output", "amqp-credentials-file", "amqp-ca-file", "amqp-cert-file", "amqp-key-file":

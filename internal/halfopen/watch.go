@@ -40,6 +40,9 @@ func callPollInterval() time.Duration { return Interval / 5 }
 
 // Watch starts watching conn. The caller must call [Watch.Stop]. If ctx is canceled and the driver keeps waiting for
 // the server, the watch eventually closes the socket; see [overdueCall.mustCloseSocket].
+//
+// The watch counts in m.watches until Stop. While any watch counts there, the monitor treats a pool whose checkouts
+// time out as busy, and not as stuck.
 func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
 	m.watches.Add(1)
 	w := &Watch{monitor: m, ctx: ctx, conn: conn, checkedOutAt: time.Now()}
@@ -59,7 +62,8 @@ func (w *Watch) SetKind(kind Kind) Kind {
 // last call on the connection. It takes effect once the watch is a second old, so it costs a short transaction nothing.
 func (w *Watch) CloseOnCancel(ctx context.Context) { w.OnCancel(ctx, nil) }
 
-// OnCancel is like [Watch.CloseOnCancel], but calls interrupt instead, unless it is nil.
+// OnCancel is like [Watch.CloseOnCancel], but calls interrupt instead of closing the socket. A nil interrupt closes the
+// socket.
 func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -106,7 +110,8 @@ func (w *Watch) Stop() {
 		w.disarmInterrupt()
 	}
 
-	// An idle connection can refer to w, and must not retain a delivery.
+	// An idle connection can still refer to w. These fields would keep the last call's context, and so its message, in
+	// memory.
 	w.lastCallCtx = nil
 	w.disarmInterrupt = nil
 }
@@ -172,7 +177,8 @@ func (w *Watch) watchCurrentCall(watching context.Context) {
 
 		serverCheck := m.recentServerCheck()
 
-		// The response arrived during the check, so the server's list says nothing about this call.
+		// The check lists the statements that the server is running. If the response has arrived meanwhile, that list
+		// says nothing about this call.
 		if unanswered.Err() != nil {
 			return
 		}

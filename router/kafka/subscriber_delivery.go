@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
-// This file turns the records that the scheduler starts into messages, and sends them to the handler.
+// This file turns the records that the scheduler starts into messages, and sends them to the handler. A started record
+// has a slot, which is its delivery's place in the in-flight limit.
 
 // dispatch sends the records that may run to the handler, oldest first, until the subscription ends. It starts none
 // while an operator has paused the handler. The end of a pause sends no signal, so dispatch polls for it.
@@ -86,9 +87,9 @@ type deliveredMessage struct {
 
 // newMessage returns the message for r's current slot. It is a copy, because the handler may modify it before a nack.
 //
-// The slot is the delivery's place in the in-flight limit. The scheduler creates one for each delivery, so the
-// message can be stored in it. The context tells the router about the delivery, and the caller must cancel it when
-// the delivery has ended.
+// The scheduler creates a slot for each delivery, so the message can be stored in that slot. The message's context
+// carries a [modapi.Receipt], which describes the delivery to the router. The caller must cancel that context when the
+// delivery has ended.
 func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(r.partition.ctx)
 	d := &r.slot.delivered

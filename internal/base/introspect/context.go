@@ -86,8 +86,9 @@ func fieldAt(v reflect.Value, index []int) (field reflect.Value) {
 // contextEntries depends on private fields of package context, and would silently find no keys if they changed.
 var CheckContexts = sync.OnceValue(func() error { return checkContexts(context.WithValue) })
 
-// checkContexts stores a key, wraps that context in each kind of standard context, and checks that contextEntries still
-// finds the key. withValue is a parameter so that a test can substitute an unreadable context.
+// checkContexts stores an arbitrary value under a unique key, wraps that context in each kind of standard context, and
+// checks that contextEntries still finds the key. withValue is a parameter so that a test can substitute an unreadable
+// context.
 func checkContexts(withValue func(context.Context, any, any) context.Context) error {
 	want := new(int)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(withValue(context.Background(), want, true)))

@@ -16,8 +16,8 @@ import (
 // runningUnits counts the calls of [CallInUnit] in the process. Without any, no stack needs to be read.
 var runningUnits atomic.Int64
 
-// CallInUnit calls fn, the callback of a unit of work, in a stack frame that [EnclosingUnitOfWork] recognizes. handler is set
-// for the transaction of a message handler.
+// CallInUnit calls fn, the callback of a unit of work, in a stack frame that [EnclosingUnitOfWork] recognizes. handler
+// is set for the transaction of a message handler.
 //
 // The frame lets the library notice a call that is made inside the callback but without its context.
 func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) error) error {
@@ -61,8 +61,8 @@ func returnAddressIn(call func(context.Context, func(context.Context) error) err
 // EnclosingUnitOfWork reports whether this goroutine is running the callback of a unit of work, and whether one
 // of those units belongs to a handler.
 //
-// A statement or a publish whose context has no transaction would commit separately from that unit of work. Callers
-// use Enclosing to detect that mistake. It cannot see a unit of work on another goroutine.
+// A statement or a publish whose context has no transaction would commit separately from that unit of work. Callers use
+// the result to detect that mistake. A unit of work on another goroutine is not found.
 func EnclosingUnitOfWork() (unit, handler bool) {
 	if runningUnits.Load() == 0 {
 		return false, false

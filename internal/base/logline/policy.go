@@ -19,8 +19,9 @@ type Policy struct {
 	Strict   bool     // Config.Strict: a recorded risk fails the startup
 	Accepted []string // the event names of the risks that the application has accepted
 
-	parent *Policy // in a result of Accepting, the router's policy, whose fields below are used instead
+	parent *Policy // the router's policy if this one comes from Accepting; otherwise nil
 
+	// Only the router's policy uses these fields; see root.
 	mu           sync.Mutex
 	startupEnded bool     // EndStartup has been called, so no further risk is recorded
 	events       []string // the recorded risks
@@ -39,7 +40,8 @@ func (p *Policy) Accepting(events []string) *Policy {
 
 // SharesStartup reports whether p and other record their risks together. Either may be nil.
 //
-// A warning that concerns two subscribers uses it to avoid failing the startup of another router.
+// A warning can concern two subscribers. The code that logs it calls SharesStartup, so that the warning does not fail
+// the startup of another router.
 func (p *Policy) SharesStartup(other *Policy) bool {
 	return p != nil && other != nil && p.root() == other.root()
 }
@@ -130,8 +132,9 @@ type policyLogger struct {
 	repeats *repeats // see Summarizing
 }
 
-// With returns a logger that adds fields to every line. It wraps the result again, because the application's With
-// would return a logger without the policy and the counts.
+// With returns a logger that adds fields to every line. It wraps the result again, because the application's With would
+// return a logger without the policy and the counts. The fields are escaped here, because they go directly to the
+// application's logger.
 func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
 	return policyLogger{
 		LoggerAdapter: l.LoggerAdapter.With(escapeFields(l.LoggerAdapter, fields)),

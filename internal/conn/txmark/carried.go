@@ -11,13 +11,14 @@ import (
 // non-nil in a context from [OutsideTransaction], which marks the calls that are meant to run outside them.
 type TransactionsKey struct{}
 
-// separateMark is the mark of [OutsideTransaction]. It is stored under [TransactionsKey], where it hides any transactions.
+// separateMark is the mark of [OutsideTransaction]. It is stored under [TransactionsKey], where it hides all
+// transactions.
 type separateMark struct{}
 
-// DetachAlwaysMarks is set once the process has an ambient database (uow.Ambient) or a pgxuow.Guard. Both reject a call inside
-// a unit of work whose context has neither a transaction nor the mark of [OutsideTransaction], because that call has lost its
-// handler's context. Once Required is set, uow.Detach therefore adds the mark even to a context that has no
-// transaction to hide.
+// DetachAlwaysMarks is set once the process has an ambient database (uow.Ambient) or a pgxuow.Guard. Both reject a call
+// inside a unit of work whose context has neither a transaction nor the mark of [OutsideTransaction], because that call
+// has lost its handler's context. Once the flag is set, uow.Detach therefore adds the mark even to a context that has
+// no transaction to hide.
 var DetachAlwaysMarks atomic.Bool
 
 // OutsideTransaction returns a context that carries no transaction, and marks its calls as deliberately outside one.
@@ -36,9 +37,9 @@ func OutsideTransaction(ctx context.Context) context.Context {
 	return context.WithValue(ctx, TransactionsKey{}, separateMark{})
 }
 
-// Remove returns a context that has neither a transaction nor the mark of [OutsideTransaction]. Use it for a context that the
-// application receives. The mark would declare all of the application's calls as deliberately separate, and so hide a
-// lost context.
+// Remove returns a context that has neither a transaction nor the mark of [OutsideTransaction]. Use it for a context
+// that the application receives. The mark would declare all of the application's calls as deliberately outside a
+// transaction, and so hide a lost context.
 func Remove(ctx context.Context) context.Context {
 	if ctx.Value(TransactionsKey{}) == nil {
 		return ctx

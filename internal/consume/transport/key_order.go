@@ -55,7 +55,7 @@ func OfferRecordOrder(ctx context.Context, source string) RecordRules {
 // through a wrapper that hides the subscriber from [Inspect].
 func (t *Traits) SetRecordOrderTraits() {
 	t.OrdersRecordsByKey = true
-	t.OrdersMessageGroups = true
+	t.OrdersMessageGroups = true // the records with one key form a group
 	t.EmptyMessagesAreReal = true
 
 	// The subscriber orders by key. It can have several messages of a partition in flight, so neither a partition nor
@@ -63,11 +63,13 @@ func (t *Traits) SetRecordOrderTraits() {
 	t.Partitioned = false
 	t.IsSingleSequence = false
 
-	// A log keeps unacked records, so a delivery can be held for long. With an ack deadline, Inspect has already
-	// derived the limit from that deadline.
+	// A log retains unacked records, so a delivery can stay unacked for a long time. If there is an ack deadline,
+	// Inspect has already derived HoldLimit from it.
 	if t.AckDeadline == 0 {
 		t.HoldLimit = longHoldLimit
 	}
+
+	// An ordering that Inspect has already determined takes precedence.
 	if t.Ordering == Unknown {
 		t.Ordering = Ordered
 	}

@@ -32,8 +32,8 @@ const (
 var StopTimeout = time.Second
 
 var (
-	recorders   sync.Map   // *uow.UnitOfWork to *recorder, between Start and the last stop
-	lifecycleMu sync.Mutex // guards changes of recorders, and the fields of recorder that say so
+	recorders   sync.Map   // *uow.UnitOfWork to *recorder, from StartRecording until the last stop
+	lifecycleMu sync.Mutex // guards changes of recorders, and the last group of fields in recorder
 )
 
 // A recorder writes the counts of one unit of work. It has no goroutine between writes.
@@ -51,7 +51,7 @@ type recorder struct {
 	unsaved        map[string]countsSnapshot // counts whose write has not succeeded
 
 	// Guarded by lifecycleMu.
-	users        int         // the calls of Start that have not been stopped
+	users        int         // the calls of StartRecording that have not been stopped
 	timer        *time.Timer // runs the latest scheduled write
 	logger       watermill.LoggerAdapter
 	warned       bool      // a failed write has been logged
@@ -64,9 +64,9 @@ type countsSnapshot struct {
 	at     time.Time
 }
 
-// StartRecording makes [Count] and [RecordTimeout] take effect for the given unit of work, until stop is called. Calls for the
-// same unit of work share one recorder. logger may be nil. The first logger that is not nil receives the warning
-// about a failed write.
+// StartRecording makes [Count] and [RecordTimeout] take effect for the given unit of work, until stop is called. Calls
+// for the same unit of work share one recorder. logger may be nil. The first logger that is not nil receives the
+// warning about a failed write.
 //
 // stop writes the remaining counts. It returns within about a second, even if the database hangs.
 func StartRecording(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
@@ -98,9 +98,9 @@ func StartRecording(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop 
 	return sync.OnceFunc(r.stop)
 }
 
-// StartAndChainStop calls [StartRecording], and replaces *stop with a function that calls the original and then ends the recording.
-// The stores' Observe methods defer it with the address of their result, so that one stop function ends both their
-// gauges and the recording.
+// StartAndChainStop calls [StartRecording], and replaces *stop with a function that calls the original and then ends
+// the recording. The stores' Observe methods defer it with the address of their result, so that one stop function ends
+// both their gauges and the recording.
 func StartAndChainStop(work *uow.UnitOfWork, stop *func()) {
 	stopOther := *stop
 	var noLogger watermill.LoggerAdapter
@@ -165,8 +165,8 @@ func (r *recorder) runScheduledWrite() {
 }
 
 // flush moves the counts from the tallies to r.unsaved, and writes them if there are any. After an error, they stay
-// there for the next flush. If the table is unavailable, flush drops them and returns nil, because they would
-// otherwise appear as a spike after the migration.
+// there for the next flush. If the optional table is unavailable (errors.ErrUnsupported), flush drops them and returns
+// nil, because they would otherwise appear as a spike after the migration.
 func (r *recorder) flush(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
@@ -201,8 +201,8 @@ func (r *recorder) flush(timeout time.Duration) error {
 	return nil
 }
 
-// stop ends one call of [StartRecording], and writes the remaining counts. The last call also unregisters the recorder, so that
-// Count ignores its unit of work, and cancels any scheduled or running write.
+// stop ends one call of [StartRecording], and writes the remaining counts. The last call also unregisters the recorder,
+// so that Count ignores its unit of work, and cancels any scheduled or running write.
 func (r *recorder) stop() {
 	lifecycleMu.Lock()
 	r.users--
@@ -211,7 +211,7 @@ func (r *recorder) stop() {
 	if isLastUser {
 		recorders.Delete(r.work)
 
-		// A write whose timer is stopped never runs, so it cannot report its own end.
+		// A write whose timer is stopped never runs, so it cannot call Done itself.
 		if r.timer != nil && r.timer.Stop() {
 			r.scheduledWrites.Done()
 		}

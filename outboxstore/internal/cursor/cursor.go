@@ -1,13 +1,13 @@
 // Package cursor records where a store's claims stopped, so that the next claim resumes there instead
 // of scanning the indexes from the start.
 //
-// A [Scan] serves the claims without a topic filter, and a [FilterScan] those with one. A store
-// holds them in a [Set]. Every position is only a hint: a wrong one delays a row until the next full
-// claim, but never loses or reorders it.
+// A [FilterScan] serves the claims with a [storage.TopicFilter], and a [Scan] serves all others, including those of an
+// inbox queue for a single topic. A store holds them in a [Set]. Every position is only a hint: a wrong one delays a
+// row until the next full claim, but never loses or reorders it.
 //
-// A mark is such a position: a due time for rows without an ordering key, and a sequence number
-// (see [keyMark]) for rows with one. A full claim ignores the due time. To rewind is to move a mark back, so
-// that the next claim includes rows that became claimable behind it.
+// A mark is such a position: a due time for rows without an ordering key, and a sequence number (see [keyMark]) for
+// rows with one. A full claim ignores the due time. To rewind is to move a mark back, so that the next claim includes
+// rows that became claimable behind it.
 //
 // The package does no I/O and reads no clock. Due times are in microseconds, on the database clock.
 // Set, Scan and FilterScan are safe for concurrent use.

@@ -8,8 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Diagnostics returns a runner for the statements in file, one of the dialect's SQL files. The runner's RowWithoutTx and
-// LookEach query outside a transaction with every driver, so a diagnosis works even if transactions do not.
+// Diagnostics returns a runner for the statements in file, one of the dialect's SQL files. The runner's RowWithoutTx
+// and EachWithoutTx query outside a transaction with every driver, so a diagnosis works even if transactions do not.
 //
 // Use those methods only for statements without arguments. Such a statement takes one round trip. With arguments, a
 // driver may need two, and outside a transaction a pooler can send the two to different connections.
@@ -18,8 +18,8 @@ func (db *DB) Diagnostics(file string) *sqlrun.Runner {
 	return sqlrun.New(uow.New(pool, db.Dialect), file)
 }
 
-// directPool adds [uow.Looker], the optional interface for queries outside a transaction, to a pool. The runner of
-// Diagnostics needs it for RowWithoutTx and LookEach.
+// directPool implements [uow.Looker], the optional interface that RowWithoutTx and EachWithoutTx require. The Look
+// method of [uow.SQL] is not enough: without prepared statements, it rejects the query for some drivers.
 type directPool struct {
 	uow.Beginner
 	db *sql.DB

@@ -37,7 +37,8 @@ To replay such a row, give its number.`
 	)
 }
 
-// inboxReplay returns the operation of replay. edit also uses it, to explain an unchanged message.
+// inboxReplay returns the operation of the replay command. The edit command also uses it, to explain why a message was
+// not changed.
 func inboxReplay(db *database.DB) operation {
 	return operation{
 		promptFormat:            "replay %s",
@@ -157,7 +158,7 @@ func waitingLister(db *database.DB) func(context.Context, inboxstore.DeadFilter)
 
 // retryLister returns a function like that of waitingLister, for retry. Store.RetryNow does not change a message that
 // has no stored error, such as a blocked one that was rescheduled. The function therefore clears canRetryNow for such a
-// row, which agrees with readInboxStatus.
+// row, as readInboxStatus does for a row that is selected by number.
 func retryLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	listWaiting := waitingLister(db)
 
@@ -172,8 +173,8 @@ func retryLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) (
 				continue
 			}
 
-			// Only a rescheduled message gets here, so the extra query is rare. ListWaiting cannot answer it, because
-			// it reports a placeholder as the error of a blocked message.
+			// Only a rescheduled message gets here, so the extra query is rare. The listed row cannot show whether an
+			// error is stored, because ListWaiting reports a placeholder as the error of a blocked message.
 			row, err := readStoredRow(ctx, db, status.seq)
 			if err != nil {
 				return nil, err
