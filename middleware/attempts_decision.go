@@ -175,9 +175,10 @@ func decide(p deliveryPolicy, f failure) disposition {
 		return f.deadDisposition(deadReusedLine(), noCount, skipHook)
 	case deadHookFailed:
 		// The message cannot become dead until its hook succeeds, so it is retried without a limit.
+		prefersRetryQueue := p.Aside || f.source != fromBroker
 		return withBackoffAction(disposition{
 			count:         countAttempt,
-			useRetryQueue: f.mayUseRetryQueue(p.Aside || f.source != fromBroker),
+			useRetryQueue: f.mayUseRetryQueue(prefersRetryQueue),
 			backoff:       p.unlimitedBackoff(f.attempts),
 			jitter:        symmetricJitter,
 		})
@@ -211,7 +212,8 @@ func decide(p deliveryPolicy, f failure) disposition {
 // allowsExpiredLeases reports whether a stored message can run again after n expired leases. The limit is at least
 // MinExpiredLeases even if MaxAttempts is lower, because a lease also expires if another message crashes the process.
 func (p deliveryPolicy) allowsExpiredLeases(n int) bool {
-	return p.MaxAttempts < 0 || n < max(p.MaxAttempts, delivery.MinExpiredLeases)
+	unlimited := p.MaxAttempts < 0
+	return unlimited || n < max(p.MaxAttempts, delivery.MinExpiredLeases)
 }
 
 // decideAttempt decides about a failure that counts as an attempt.
@@ -285,11 +287,12 @@ func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 	}
 
 	d.backoff = p.unlimitedBackoff(f.nacks)
+	prefersRetryQueue := p.Aside || f.source != fromBroker
 	switch {
 	case !nacked || f.nackSent:
 		// A rolled-back transaction must return to its subscriber immediately, and a nack that the
 		// subscriber has received cannot be undone. The next delivery waits out the backoff.
-	case f.mayUseRetryQueue(p.Aside || f.source != fromBroker):
+	case f.mayUseRetryQueue(prefersRetryQueue):
 		d.action = retryLater
 		d.useRetryQueue = true
 		d.jitter = symmetricJitter
@@ -321,8 +324,10 @@ func decideLostLease(p deliveryPolicy, f failure) disposition {
 		d.count = noCount
 	}
 
+	prefersRetryQueue := p.Aside || f.source != fromBroker
+
 	// An accepted message has lost the lease on its row, so this delivery cannot reschedule it.
-	d.useRetryQueue = f.source != fromAccept && f.mayUseRetryQueue(p.Aside || f.source != fromBroker)
+	d.useRetryQueue = f.source != fromAccept && f.mayUseRetryQueue(prefersRetryQueue)
 
 	// Only a broker's delivery is held. A stored message that cannot be rescheduled is nacked.
 	if !d.useRetryQueue && f.source != fromBroker {
@@ -356,11 +361,11 @@ func (f failure) mayBeAckedAsCopy() bool {
 	return f.kind == leaseLost || mayBeRetried
 }
 
-// mayUseRetryQueue reports whether the message may wait in the retry queue. byRule says whether the caller's rule sends
-// it there. Regardless of that, the message may wait there if holding it delays other messages, or if no broker or row
+// mayUseRetryQueue reports whether the message may wait in the retry queue. preferred says whether the caller
+// would send it there. Regardless of that, the message may wait there if holding it delays other messages, or if no broker or row
 // would deliver it again. It never may after a write to the retry queue has failed.
-func (f failure) mayUseRetryQueue(byRule bool) bool {
-	return !f.retryQueueFailed && (byRule || f.delaysOthers || f.source == fromFinishedRow)
+func (f failure) mayUseRetryQueue(preferred bool) bool {
+	return !f.retryQueueFailed && (preferred || f.delaysOthers || f.source == fromFinishedRow)
 }
 
 // deadDisposition returns the decision to mark the message as dead and to log line. The dead hook typically compensates

@@ -231,10 +231,11 @@ func (t *batchTx) beginEffects() {
 // endEffects gives every message the effects of the whole batch. A batch handler can write for one message with the
 // context of another.
 func (t *batchTx) endEffects(hasOutput bool) {
-	found := slices.ContainsFunc(t.members, func(m *member) bool { return delivery.FromContext(m.ctx).Effects().Any() })
+	hasEffects := func(m *member) bool { return delivery.FromContext(m.ctx).Effects().Any() }
+	batchHasEffects := slices.ContainsFunc(t.members, hasEffects) || hasOutput
 
 	for _, m := range t.members {
-		delivery.FromContext(m.ctx).Effects().End(found || hasOutput)
+		delivery.FromContext(m.ctx).Effects().End(batchHasEffects)
 	}
 }
 

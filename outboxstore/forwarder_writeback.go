@@ -134,15 +134,15 @@ func (s *forwarderSession) flush(ctx context.Context) error {
 
 	// Filter tells the store whose claim positions a release must rewind. Abort ends the writes at the shutdown deadline.
 	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.writeDeadline}
-	unclaimOpts := opts
-	unclaimOpts.UndoAttempt = true
+	uncountedOpts := opts
+	uncountedOpts.UndoAttempt = true
 
 	completeErr := s.writeCompletions(ctx, opts, outcomes.completions)
 	rejectErr := s.writeRejections(ctx, opts, outcomes.rejections)
 	releaseErr := s.writeReleases(ctx, opts, outcomes.releases, &s.unwritten.releases)
-	unclaimErr := s.writeReleases(ctx, unclaimOpts, outcomes.uncountedReleases, &s.unwritten.uncountedReleases)
+	uncountedErr := s.writeReleases(ctx, uncountedOpts, outcomes.uncountedReleases, &s.unwritten.uncountedReleases)
 
-	return errors.Join(completeErr, rejectErr, releaseErr, unclaimErr)
+	return errors.Join(completeErr, rejectErr, releaseErr, uncountedErr)
 }
 
 // writeCompletions marks rows as published, or deletes them if DeleteForwarded is set, and stops tracking them. If the
@@ -154,7 +154,8 @@ func (s *forwarderSession) writeCompletions(ctx context.Context, opts storage.Op
 
 	opts.EndedKeys = s.orderingKeysIfFiltered(leases)
 
-	_, err := s.f.source.Complete(storage.WithOptions(ctx, opts), leases, !s.f.cfg.DeleteForwarded)
+	retainRows := !s.f.cfg.DeleteForwarded
+	_, err := s.f.source.Complete(storage.WithOptions(ctx, opts), leases, retainRows)
 	lost, failure := splitLeaseLost(err)
 	if failure != nil {
 		s.mu.Lock()

@@ -123,6 +123,13 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 // An entry is overdue if it has stalled for longer than backlogPeriod, which suggests that no other process handles
 // it either. startup is set for the first check, which also logs the entries that are not overdue.
 func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAddress]bool, startup bool) {
+	// MayBelongTo reads only the service's settings from a Naming.
+	const (
+		noHandler      = ""
+		noExplicitName = ""
+	)
+	serviceNaming := r.cfg.naming(noHandler, noExplicitName)
+
 	lines := 0
 	for _, b := range backlog {
 		at := queueAddress{consumer: b.Consumer, topic: b.Topic}
@@ -137,7 +144,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 		// other consumer probably belongs to another service that shares the tables, and gets a different line.
 		switch {
 		case startup && r.prefixedConsumerName(b.Consumer) != "": // warnOfFormerBacklog has logged it
-		case overdue, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
+		case overdue, startup && rowformat.MayBelongTo(b.Consumer, serviceNaming):
 			logBacklogNoHandler.Log(r.logger, fields)
 		case startup: // services can share the tables
 			logBacklogOtherService.Log(r.logger, fields)
@@ -154,7 +161,8 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 // handlers' names, so it comes at the end of startup. The query must run before any handler subscribes, because a
 // subscriber can then hold the pool's only connection.
 func (r *Router) loadFormerBacklog(ctx context.Context) (err error) {
-	if r.store.backlog == nil || r.cfg.Service == "" || r.cfg.NewService {
+	mayHaveFormerNames := r.cfg.Service != "" && !r.cfg.NewService
+	if r.store.backlog == nil || !mayHaveFormerNames {
 		return nil
 	}
 
@@ -206,7 +214,8 @@ func (r *Router) loggerOf(consumer string) watermill.LoggerAdapter {
 // prefixed name that a handler of this router now uses, such as "shop/billing". It returns "" if
 // there is no such handler, or if Config.NewService is set.
 func (r *Router) prefixedConsumerName(bare string) string {
-	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, ""))
+	const noExplicitName = ""
+	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, noExplicitName))
 	if name == bare || r.cfg.NewService || !slices.Contains(r.consumerNames(), name) {
 		return ""
 	}

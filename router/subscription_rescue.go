@@ -44,7 +44,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	r.rescues = append(r.rescues, done)
 
 	// guard.subscribe sets canStore after the subscriber's Subscribe has returned, and then closes prepared.
-	possible := func(ctx context.Context) bool {
+	awaitCanStore := func(ctx context.Context) bool {
 		select {
 		case <-s.prepared:
 			return s.canStore
@@ -55,7 +55,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 
 	return &transport.Rescue{
 		Planned:  s.predictCanStore(),
-		CanStore: possible,
+		CanStore: awaitCanStore,
 		EndScan:  sync.OnceFunc(func() { close(done) }),
 	}
 }

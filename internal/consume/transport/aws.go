@@ -32,18 +32,18 @@ import (
 func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, reject func(error) error) message.Publisher {
 	wrapped := false // an outer layer might encode the message
 	for _, layer := range unwrap.Layers(publisher) {
-		found, err := introspect.ReadAWSPublisher(layer)
+		aws, err := introspect.ReadAWSPublisher(layer)
 		logline.IfUnreadable(logger, err,
-			"The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
+			"The library assumes the default marshaler, and checks messages against the limits of "+aws.Service+".")
 
 		// With a custom marshaler, only the deduplication ID on SQS can still be checked. On SNS, the marshaler sets
 		// that ID too.
-		needsChecks := found.Service == "SQS" || (found.Service == "SNS" && !found.CustomMarshaler)
+		needsChecks := aws.Service == "SQS" || (aws.Service == "SNS" && !aws.CustomMarshaler)
 		if needsChecks {
 			checker := &awsChecker{
 				Publisher: publisher,
-				aws:       found,
-				mayEncode: wrapped || found.CustomInput,
+				aws:       aws,
+				mayEncode: wrapped || aws.CustomInput,
 				logger:    logger,
 				reject:    reject,
 			}
@@ -115,23 +115,23 @@ const (
 
 // check returns an error if msg must not be sent, and logs the risks of sending it.
 func (c *awsChecker) check(topic string, msg *message.Message) error {
-	var found awsProblems
+	var problems awsProblems
 	isFIFO := strings.HasSuffix(topic, ".fifo")
 	if c.aws.Service == "SQS" {
-		found = c.sqsProblems(msg, isFIFO)
+		problems = c.sqsProblems(msg, isFIFO)
 	} else {
-		found = snsProblems(msg, isFIFO)
+		problems = snsProblems(msg, isFIFO)
 	}
 
 	// If the application may still encode the message, an invalid message is only a risk, which is logged below.
-	if found.invalid != nil && !c.mayEncode {
-		return found.invalid
+	if problems.invalid != nil && !c.mayEncode {
+		return problems.invalid
 	}
 
 	return errors.Join(
-		c.reportRisk(logAWSMessageInvalid, topic, msg, found.invalid),
-		c.reportRisk(logSNSUndeliverable, topic, msg, found.undeliverable),
-		c.reportRisk(logAWSNoDeduplicationID, topic, msg, found.noDeduplicationID),
+		c.reportRisk(logAWSMessageInvalid, topic, msg, problems.invalid),
+		c.reportRisk(logSNSUndeliverable, topic, msg, problems.undeliverable),
+		c.reportRisk(logAWSNoDeduplicationID, topic, msg, problems.noDeduplicationID),
 	)
 }
 
@@ -142,33 +142,33 @@ type awsProblems struct {
 	noDeduplicationID error
 }
 
-func (c *awsChecker) sqsProblems(msg *message.Message, isFIFO bool) (found awsProblems) {
+func (c *awsChecker) sqsProblems(msg *message.Message, isFIFO bool) (problems awsProblems) {
 	if !c.aws.CustomMarshaler {
-		found.invalid = checkSQS(msg)
+		problems.invalid = checkSQS(msg)
 	}
 
 	// On SQS, only GenerateSendMessageInput can set the deduplication ID, so a custom marshaler does not excuse its
 	// absence.
 	if isFIFO && !c.aws.CustomInput {
-		found.noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
+		problems.noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
 	}
 
-	return found
+	return problems
 }
 
-func snsProblems(msg *message.Message, isFIFO bool) (found awsProblems) {
+func snsProblems(msg *message.Message, isFIFO bool) (problems awsProblems) {
 	// SNS accepts any valid UTF-8. An SQS queue that subscribes to the topic has stricter limits, but the publisher
 	// cannot see whether there is one.
-	found.invalid = checkTexts(msg, "SNS", utf8.ValidRune)
-	if found.invalid == nil {
-		found.undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
+	problems.invalid = checkTexts(msg, "SNS", utf8.ValidRune)
+	if problems.invalid == nil {
+		problems.undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
 	}
 
 	if isFIFO && msg.Metadata[snsDeduplicationKey] == "" {
-		found.noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
+		problems.noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
 	}
 
-	return found
+	return problems
 }
 
 // reportRisk logs risk about once a minute per topic, and returns its error under Strict. It does nothing if cause is

@@ -84,7 +84,9 @@ func purgeCommand(
 		if kind.warning != "" {
 			cmd.Long += "\n\n" + kind.warning + "."
 		}
-		kind.age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
+
+		const noDefault = 0
+		kind.age = config.AgeFlag(cmd.Flags(), kind.flag, noDefault, "delete "+kind.noun+" older than this, such as 7d")
 		cli.MarkFilters(cmd.Flags(), kind.flag)
 	}
 
@@ -112,9 +114,9 @@ func purgeCommand(
 				return err
 			}
 
-			// A pace depends only on the dialect, so the inbox's unit of work also serves the outbox's purge.
-			pace := purge.NewPacer(db.Inbox.UnitOfWork())
-			return purgeAll(ctx, app, cmd, pace, func() (int64, error) { return purgeChunk(ctx, db) })
+			// A pacer depends only on the dialect, so the inbox's unit of work also serves the outbox's purge.
+			pacer := purge.NewPacer(db.Inbox.UnitOfWork())
+			return purgeAll(ctx, app, cmd, pacer, func() (int64, error) { return purgeChunk(ctx, db) })
 		})
 	}
 
@@ -125,18 +127,18 @@ func purgeCommand(
 // line. It does not wait for a call that deletes nothing: on a busy database, more rows reach their age during every
 // call, so the command would never end.
 //
-// SQLite has a single write lock, which the service needs too. There, pace sleeps after each chunk for as long as the
+// SQLite has a single write lock, which the service needs too. There, pacer sleeps after each chunk for as long as the
 // chunk took.
 func purgeAll(
-	ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pacer, purgeChunk func() (int64, error),
+	ctx context.Context, app *cli.App, cmd *cobra.Command, pacer *purge.Pacer, purgeChunk func() (int64, error),
 ) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error
 
-	p := app.NewProgress("deleted")
+	progress := app.NewProgress("deleted")
 	for more := true; more; {
 		var err error
-		more = pace.Do(ctx, func() bool {
+		more = pacer.Do(ctx, func() bool {
 			var n int64
 			n, err = purgeChunk()
 			total += n
@@ -147,7 +149,7 @@ func purgeAll(
 				return false
 			}
 
-			p.Report(total, unknownTotal)
+			progress.Report(total, unknownTotal)
 			return true
 		})
 
