@@ -45,8 +45,8 @@ func (c *console) auditAndInvalidate(a Access, action string, b *box, fields wat
 	}
 }
 
-// auditOneAndInvalidate is like audit, for a change of one message or one pause. It adds the counts "asked" and
-// "changed" to fields, in place, so that the line has the same form as that of an action on many messages.
+// auditOneAndInvalidate is like auditAndInvalidate, for a change of one message or one pause. It adds the counts
+// "asked" and "changed" to fields, in place, so that the line has the same form as that of an action on many messages.
 func (c *console) auditOneAndInvalidate(
 	a Access, action string, b *box, fields watermill.LogFields, changed bool, err error,
 ) {

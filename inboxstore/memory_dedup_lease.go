@@ -96,7 +96,7 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 	}
 
 	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
-	// nack.
+	// nack. noteRolledBack tells the Subscriber that this run has stored no outcome.
 	if c := acceptedClaim(m.shared.storeID, key); c != nil {
 		c.noteRolledBack()
 		return nil

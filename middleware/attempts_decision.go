@@ -15,6 +15,8 @@ import (
 // Its terms:
 //
 //   - A delivery is held if it stays unacked in this process during its backoff.
+//   - With the policy Aside, a broker's message waits in the retry queue instead of being held. A message that the
+//     inbox has delivered can be rescheduled there without Aside.
 //   - An advance count is the failure that CountBeforeStart records before the handler runs, in case of a crash.
 //   - A copy is a broker's delivery of a message that the retry queue already stores.
 //   - A doubt is a reason to suspect that the handler's work is done, or that the handler has not caused the
@@ -76,7 +78,7 @@ const (
 	fromBroker      messageSource = iota
 	fromRetryQueue                // a row that was stored for a broker's message
 	fromAccept                    // a row that was stored with Accept
-	fromFinishedRow               // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
+	fromFinishedRow               // the inbox has delivered a row that is now finished, so a nack would not repeat it
 )
 
 // A disposition is the decision about a failure.
@@ -241,7 +243,8 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	// retry queue now, so the grace period does not apply again.
 	d.uncountedInGrace = requested > 0 && !f.delaysOthers
 
-	// Counting a delivery that has come early would make the message dead before its schedule has ended.
+	// A delivery has come early if an earlier failure's backoff had not elapsed. Counting it would make the message dead
+	// before its schedule has ended.
 	followsSchedule := len(p.Pauses) > 0 && requested == 0
 	isWritten := f.alreadyCounted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
 	d.uncountedIfEarly = followsSchedule && !isWritten && f.mayHaveComeEarly(p, d.useRetryQueue)
@@ -265,8 +268,8 @@ func (f failure) mayHaveComeEarly(p deliveryPolicy, useRetryQueue bool) bool {
 // decideTransient decides about a failure that is no attempt, so any advance count is reverted. The action is nack
 // unless the function sets another.
 //
-// The handler has caused such a failure if it has nacked the message or spoiled its transaction. The message then backs
-// off, because its next delivery would probably end in the same way.
+// The handler has caused such a failure if it has nacked the message or made its transaction unusable. The message
+// then backs off, because its next delivery would probably end in the same way.
 func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 	if f.alreadyCounted {
 		d.count = revertCount
@@ -279,7 +282,7 @@ func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 
 	nacked := errors.Is(f.cause, errNacked)
 	causedByHandler := nacked || errors.As(f.cause, new(unusableTxError))
-	if !causedByHandler || f.hasInvalidKey {
+	if !causedByHandler || f.hasInvalidKey { // the retry queue cannot store a message with an invalid key
 		return d
 	}
 	if f.source == fromAccept { // the inbox subscriber applies its MinRetry and MaxRetry instead

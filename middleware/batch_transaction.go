@@ -102,7 +102,7 @@ func (t *batchTx) transact() error {
 	for _, m := range t.members {
 		stop := context.AfterFunc(m.ctx, cancel)
 		defer stop()
-		defer m.msg.SetContext(m.ctx)
+		defer m.msg.SetContext(m.ctx) // runHandler replaces it with a context that carries the transaction
 	}
 
 	cfg := &t.batcher.cfg.UnitOfWork
@@ -163,7 +163,7 @@ func (t *batchTx) insertRows(ctx context.Context) (err error) {
 
 // runHandler runs the batch handler and inserts the returned messages into the outbox.
 func (t *batchTx) runHandler(ctx context.Context) error {
-	// The guard learns how long the handler takes, so that it does not start a message with too little time left.
+	// startGuard learns how long the handler takes, so that it rejects a later message with too little time left.
 	defer t.batcher.startGuard.recordSharedRun(t.members[0], time.Now())
 
 	// If the handler ends the transaction itself, this callback finds out whether it has committed. The callback reads
@@ -177,7 +177,7 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 	}
 
 	messages := make([]*message.Message, len(t.freshMembers))
-	contexts := make([]context.Context, len(t.freshMembers)) // the handler can replace those of the messages
+	contexts := make([]context.Context, len(t.freshMembers)) // saved, because the handler can call SetContext
 	keys := func() []inbox.Key { return keysOf(t.freshMembers) }
 	for i, m := range t.freshMembers {
 		// Each message keeps its own context values, such as a tenant set by a middleware. It gets the transaction and
@@ -217,8 +217,9 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 }
 
 // beginEffects starts to record whether the handler has effects, such as writes or output, besides calling
-// throttle.Intake. If a message that an intake has stored later dies, the library deletes its inbox row here, so that
-// the message can pass this handler again. That must not happen if the run would repeat other effects.
+// throttle.Intake. If a message that an intake has stored later dies, the library deletes the inbox row that this
+// transaction has inserted, so that the message can pass this handler again. The row must stay if that second run
+// would repeat other effects.
 //
 // The recording includes the duplicates. The batch's context has the delivery of the first message, which may be a
 // duplicate, and effects with that context are recorded there.
@@ -271,7 +272,8 @@ func (b *batcher) callHandler(ctx context.Context, messages []*message.Message) 
 		return nil, ErrBatchOutput
 	}
 
-	// A message that the handler has nacked fails the batch. Excuse keeps the nack from counting as an attempt.
+	// A message that the handler has nacked fails the batch. MarkAsLibraryError keeps the nack from counting as an
+	// attempt.
 	for i, msg := range messages {
 		if isNacked(msg) {
 			return nil, BatchError{i: pipeline.MarkAsLibraryError(errNacked)}

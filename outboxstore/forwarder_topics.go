@@ -28,8 +28,8 @@ type pausedTopics struct {
 	logger           watermill.LoggerAdapter
 	cache            atomic.Pointer[pauses.Cache] // nil until there is a store
 	mu               sync.Mutex                   // serializes updates of latest, so that each change is logged once
-	latest           atomic.Pointer[pauseState]
-	atLastClaim      atomic.Pointer[pauseState]
+	latest           atomic.Pointer[pauseState]   // the newest state that was read
+	atLastClaim      atomic.Pointer[pauseState]   // the state that the last successful claim applied
 }
 
 // pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.
@@ -70,8 +70,8 @@ func (p *pausedTopics) refreshIfExpired(ctx context.Context) (*pauseState, error
 
 	cache := p.cache.Load()
 
-	// Despite its name, Usable queries the store and refreshes the cache. Detach keeps that query out of any
-	// transaction that ctx carries.
+	// UsableSnapshot refreshes the cache from the store. Detach keeps that query out of any transaction that ctx
+	// carries.
 	if _, err := cache.UsableSnapshot(uow.Detach(ctx)); err != nil {
 		return nil, err
 	}
@@ -215,6 +215,7 @@ func (s *forwarderSession) releaseIfPaused(row *leasedRow) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// A row that is no longer queued needs no release, for example because watchPauses has already released it.
 	if row.isQueued() {
 		s.releaseForPause(state.isPaused)
 	}
@@ -223,8 +224,9 @@ func (s *forwarderSession) releaseIfPaused(row *leasedRow) bool {
 }
 
 // releaseForPause buffers a release for the queued rows that match, and for the later rows of their ordering keys. It
-// marks them as done, so that the workers skip them, and wakes the goroutine that writes the buffer. That write undoes
-// the attempts that their claims have counted. The caller must hold s.mu.
+// sets doNotPublish, so that the workers skip them, and wakes the goroutine that writes the buffer. That write undoes
+// the attempts that their claims have counted. releasedForPause prevents a second release of a row, and makes
+// untrackWritten wake the claim loop after the write. The caller must hold s.mu.
 func (s *forwarderSession) releaseForPause(match func(*leasedRow) bool) {
 	// A later row of a key may have a topic that is not paused, but must not overtake the paused row. The first loop
 	// therefore finds the lowest matching Seq of each key, and the second also releases the rows after it.

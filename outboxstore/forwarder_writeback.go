@@ -243,6 +243,8 @@ func (s *forwarderSession) lowestDueAndSeq(leases []Lease) (due, seq int64) {
 		if row == nil {
 			return 0, 0
 		}
+
+		// A zero DueAt has a negative UnixMicro, which counts as 0.
 		due = min(due, max(0, row.claimed.Envelope.DueAt.UnixMicro()))
 		seq = min(seq, l.Seq)
 	}

@@ -58,13 +58,13 @@ func (c *unfilteredClaim) quickReadFindsNothing(ctx context.Context) bool {
 		return false
 	}
 
-	// Expected is the size of the last nonempty claim. If that reached the limit per key, more rows are probably
+	// LastRowCount is the size of the last nonempty claim. If that reached the limit per key, more rows are probably
 	// waiting, and the read would only add a round trip.
 	if mayHaveLeftRows := c.pos.LastRowCount >= c.remaining.PerKey; mayHaveLeftRows {
 		return false
 	}
 
-	// RowWithoutTx reads outside any transaction. If it returns no row, assume that there is something to claim.
+	// If the statement returns no row, assume that there is something to claim.
 	claimable := true
 	_, err := q.db.RowWithoutTx(ctx, "claimable", q.table.withQueueName(c.pos.From, c.pos.KeysFrom), &claimable)
 	if err != nil {
@@ -187,8 +187,8 @@ func (c *unfilteredClaim) claimKeyless(ctx context.Context) (searchedAll bool, e
 	rows := cursorRows(found.rows)
 	keyed := found.stoppedAtKey != ""
 
-	// No unfinished row has a key. Report that as a scan of all keys that has found no row, so that the cursor can set
-	// the next key mark.
+	// No unfinished row has a key. Report that as a scan of all keys that has found no row with a key, so that the
+	// cursor can set the next key mark.
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
 		const (
 			fromFirstKey = ""
@@ -236,7 +236,7 @@ func (c *unfilteredClaim) claimDueKeys(ctx context.Context) (searchedAll bool, e
 	pos.KeysFrom = cursor.NoKeyMark
 
 	// The statement needs an index that a down migration can drop. That is not an error, because the caller can scan
-	// the keys instead. Dropped recognizes the failure, and also caches that the index is missing.
+	// the keys instead. RecordIfIndexDropped recognizes the failure, and also caches that the index is missing.
 	found, err := c.leaseInTransaction(ctx, c.queue.sql.claimDueKeys, pos)
 	indexDropped := c.queue.db.RecordIfIndexDropped(err)
 	if err != nil && !indexDropped {
@@ -264,7 +264,8 @@ type claimResult struct {
 // variant for that case.
 //
 // The transaction uses Read Committed, so that a row which a concurrent claim has changed is checked again instead of
-// causing a serialization failure. InNewTxAllowingScans applies no planner settings, because leaseOne and leaseMany choose theirs.
+// causing a serialization failure. InNewTxAllowingScans applies no planner settings, because leaseOne and
+// leaseMany apply those that they need.
 func (c *unfilteredClaim) leaseInTransaction(
 	ctx context.Context, statement claimStatement, pos cursor.Position,
 ) (found claimResult, err error) {
@@ -344,7 +345,9 @@ func (c *unfilteredClaim) leaseOne(ctx context.Context, statement claimStatement
 	q := c.queue
 	leaseToken := rand.Text()
 
-	// The variant needs the planner settings only on a small table, so it may save their round trip.
+	// The variant needs the planner settings only on a small table, so it may save their round trip. The statement
+	// before_claim_one measures the table. The previous settings are not restored, because only the claim uses this
+	// transaction.
 	if q.sql.hasBeforeClaimOne {
 		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
 			return claimResult{}, err
@@ -404,7 +407,8 @@ func (c *unfilteredClaim) query(
 	return found, err
 }
 
-// args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
+// args returns the arguments for the general form of a claim statement. claimNextKeys, claimDueKeys and claimKeyless
+// all pass the same list.
 func (c *unfilteredClaim) args(pos cursor.Position, leaseToken string) []any {
 	q := c.queue
 	request := c.remaining

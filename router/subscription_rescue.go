@@ -25,8 +25,8 @@ const rescueTimeout = 30 * time.Second
 // [transport.Handshake.OnRescue].
 //
 // The result tells the subscriber whether the inbox can store its messages: Planned is an immediate prediction, and
-// Possible waits for the final answer. The subscriber calls Done when it has finished. offerRescue returns nil once
-// the router's Subscribe call has returned.
+// CanStore waits for the final answer. The subscriber calls EndScan when it has finished, which closes s.rescueDone.
+// offerRescue returns nil once the router's Subscribe call has returned.
 func (s *subscription) offerRescue() *transport.Rescue {
 	if s.request.returned.Load() {
 		return nil
@@ -82,8 +82,8 @@ func (s *subscription) needsRescue(msg *message.Message) bool {
 // finishRescue continues the startup rescue of a subscription that is ending, for up to half of the close timeout.
 // Otherwise a series of quick restarts would exhaust the delivery limit.
 //
-// pump has returned, so finishRescue sends the marked messages to the stages itself, which store them without running
-// the handler.
+// [subscription.pump] has returned, so finishRescue itself sends the messages near the delivery limit to the stages,
+// which store them without running the handler.
 func (s *subscription) finishRescue() {
 	ctx, cancel := context.WithTimeout(s.ctx, s.router.cfg.CloseTimeout/2)
 	defer cancel()

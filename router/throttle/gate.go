@@ -68,8 +68,8 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	}
 
 	// The transaction can be retried, so each attempt gets a new gatedClaim. It runs at Read Committed, because the
-	// statements after the lock must see what the previous holder of that lock has committed. InNewTxAllowingScans omits the
-	// planner settings, which the statement that takes the lock applies itself.
+	// claim locks the consumer's row, and must then see what the previous holder has committed. InNewTxAllowingScans
+	// omits the planner settings, which the statement that takes the lock applies itself.
 	var c *gatedClaim
 	err := g.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		c = &gatedClaim{
@@ -105,7 +105,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 
 	g.pace = c.outcome.pace(c.localLockTime, time.Now())
 
-	// The next claim relies on these three to read fewer leases, so they change only after the commit.
+	// The next claim relies on these three fields to read fewer leases, so they change only after the commit.
 	g.seenLastStartAt = c.row.lastStartAt
 	g.leasesReadAt = c.now
 	g.knownLeases = slices.Concat(c.runningRows, c.leased)
@@ -223,8 +223,9 @@ func (g *gate) purgeInactiveTenants(ctx context.Context, now int64) error {
 		return time.Since(c.lastUsed) > keyCursorRetention
 	})
 
-	// The deletion runs while the claim has locked the consumer's row, so its size is limited. A tenant without a
-	// stored rate counts as having used nothing, so deleting a refilled rate changes no limit.
+	// purge_rates deletes up to chunk of the consumer's rows in inbox_stored_rates that had refilled before now. The
+	// number is limited because the claim has locked the consumer's row. A tenant without a stored rate counts as having
+	// used nothing, so deleting a refilled rate changes no limit.
 	const chunk = 500
 	purged, err := g.db.Exec(ctx, "purge_rates", g.cfg.Consumer, now, chunk)
 	if err != nil {

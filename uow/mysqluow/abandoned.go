@@ -71,7 +71,7 @@ func (c *conn) killIfAbandoned() {
 
 	// The timeout is 2 seconds, because the database may be unavailable, and the caller's rollback waits for this
 	// function. It must stay below halfopen.Interval, after which package halfopen would suspect that rollback of
-	// hanging. Separate marks the context as deliberately outside the unit of work.
+	// hanging. OutsideTransaction marks the context as deliberately outside the unit of work.
 	ctx, cancel := context.WithTimeout(txmark.OutsideTransaction(context.Background()), halfopen.Interval*2/5)
 	defer cancel()
 

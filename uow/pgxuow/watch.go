@@ -61,7 +61,7 @@ func (c *watchedConn) Release() {
 
 // closesOnCancel reports whether pgx is known to react to a cancellation as a watch does, by closing conn.
 // An application can install another handler, for example to send a cancel request instead. The answer is
-// cached on the connection.
+// cached on the connection. If it is false, [ownTx.Commit] leaves the cancellation to pgx instead of the watch.
 func closesOnCancel(conn *pgx.Conn) bool {
 	const key = "watermill-inbox/closesOnCancel"
 	data := conn.PgConn().CustomData()

@@ -12,7 +12,7 @@ import (
 // A message can be stored before it has passed those middlewares, for example during a pause. Changes then predicts
 // whether its ID and key are final. A message that has passed them needs no prediction.
 type Changes struct {
-	IDChanged, IDUnchanged atomic.Bool // ID: some delivery's ID was changed; IDUnchanged: some delivery kept its ID
+	IDChanged, IDUnchanged atomic.Bool // at least one delivery's ID was changed, or stayed the same
 	KeyChanged             atomic.Bool // a delivery's tenant or idempotency key was changed
 	KeyUnchanged           atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
 }
@@ -26,8 +26,8 @@ func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
 		return false
 	}
 
-	// All of a consumer's deliveries share c. KeyUnchanged and IDUnchanged are the usual case, so each is read first, which saves
-	// a write to shared memory for every message.
+	// All of a consumer's deliveries share c. KeyUnchanged and IDUnchanged are the usual case, so each is read first,
+	// which saves a write to shared memory for every message.
 	entry := d.Entry().Key
 	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
 		c.KeyChanged.Store(true)

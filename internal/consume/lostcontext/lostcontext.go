@@ -1,4 +1,4 @@
-// Package lostcontext detects a publish that lacks the context of its handler or Do callback.
+// Package lostcontext detects a publish that lacks the context of its handler or [uow.UnitOfWork.Do] callback.
 package lostcontext
 
 import (
@@ -18,9 +18,9 @@ import (
 // message cannot commit together with the handler's writes. Such a publish normally fails. In a "dry run", it is only
 // logged, and the publisher commits the message separately.
 
-// LogIfLost logs context_lost if a lost context explains err. The other arguments are the context and the unit of work of
-// the publish that has returned err. Report returns true if it has logged the event in a dry run, so that the caller
-// must commit the message separately.
+// LogIfLost logs context_lost if a lost context explains err. The other arguments are the context and the unit of
+// work of the publish that has returned err. LogIfLost returns true if it has logged the event in a dry run, so that
+// the caller must commit the message separately.
 //
 // The context is lost if its transaction has ended or belongs to another unit of work. It is also lost if it has no
 // transaction although the goroutine is running a handler or Do callback, which must then have used another context.
@@ -40,8 +40,8 @@ func LogIfLost(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun boo
 	return api.ReportLostPublish(ctx, err)
 }
 
-// ForSeparateCommit returns the context for the separate commit of a dry run. uow.Detach removes the unusable transaction, so
-// that the publisher begins a new one.
+// ForSeparateCommit returns the context for the separate commit of a dry run. uow.Detach removes the unusable
+// transaction, so that the publisher begins a new one.
 //
 // The result is canceled only a grace period after ctx, because most transports cancel the context of a handler that
 // has returned. It is canceled at all because the commit needs another connection, which never becomes free if waiting
@@ -52,8 +52,8 @@ func ForSeparateCommit(ctx context.Context) (context.Context, context.CancelFunc
 }
 
 // MayBeLost reports whether ctx may be a lost context: it derives neither from a transaction, from uow.Detach of a
-// transaction, nor from a leased handler. Code outside any handler has such a context too, so only [GoroutineInUnitOfWork]
-// confirms the loss.
+// transaction, nor from a leased handler. Code outside any handler has such a context too, so only
+// [GoroutineInUnitOfWork] confirms the loss.
 func MayBeLost(ctx context.Context) bool {
 	return ctx.Value(txmark.TransactionsKey{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
 }

@@ -98,7 +98,6 @@ func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
 		w.chooseRow()
 		w.heartbeat.PurgeLag = time.Duration(lag.Load())
 
-		// The first write, and every pruneEvery-th after it, also deletes obsolete heartbeats.
 		prune := n%pruneEvery == 0
 		delay = w.write(ctx, prune)
 	}
@@ -125,8 +124,8 @@ func (w *heartbeatWriter) chooseRow() {
 	}
 }
 
-// write stores the heartbeat, with its report unless that is already stored. It returns the delay before the next
-// write.
+// write stores the heartbeat, with its report unless that is already stored. With prune, it also deletes obsolete
+// heartbeats. It returns the delay before the next write.
 func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Duration) {
 	// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
 	// heartbeat together with its report, so this write includes the report even if it is unchanged.
@@ -171,6 +170,7 @@ func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Dur
 func (w *heartbeatWriter) handleFailure(
 	ctx context.Context, err error, began time.Time, progress *writeProgress,
 ) (delay time.Duration) {
+	// ErrUnsupported means that an optional table is unavailable, for example before its migration.
 	if ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
 		return writeInterval
 	}

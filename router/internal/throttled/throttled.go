@@ -12,8 +12,8 @@ import (
 )
 
 // The application can wrap a throttled subscriber, so the router cannot rely on its type. The router instead puts a
-// [Register] function in the context of Subscribe, and the subscriber calls it through [RegisterConsumer]. The router then
-// applies the rules for a throttled handler, and the subscriber gets the router's settings.
+// [Register] function in the context of Subscribe, and the subscriber calls it through [RegisterConsumer]. The
+// router then applies the rules for a throttled handler, and the subscriber gets the router's settings.
 
 // Router describes the router of a subscription.
 type Router struct {
@@ -49,8 +49,8 @@ func With(ctx context.Context, register Register) context.Context {
 	return context.WithValue(ctx, key{}, register)
 }
 
-// RegisterConsumer calls the [Register] in ctx, which marks the subscribing handler as throttled. ok is false if there is none,
-// or if Register returns false.
+// RegisterConsumer calls the [Register] in ctx, which marks the subscribing handler as throttled. ok is false if
+// there is none, or if Register returns false.
 func RegisterConsumer(ctx context.Context, consumer string) (r Router, ok bool) {
 	if register, found := ctx.Value(key{}).(Register); found {
 		return register(consumer)
