@@ -113,17 +113,17 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 		return count.total < maxCounted && hasTime, nil
 	})
 
-	more := !count.uncountedAfter.isZero()
+	moreMayMatch := !count.uncountedAfter.isZero()
 
 	// A search that times out after some progress is not an error. The page reports its count as incomplete.
-	searchCanContinue := s != nil && more && timedOut(counting, err)
+	searchCanContinue := s != nil && moreMayMatch && timedOut(counting, err)
 	if err != nil && !searchCanContinue {
 		return count, err
 	}
 
 	count.listedSeqs = numberSetOf(seqs)
 	count.unlistedAfter = count.uncountedAfter
-	if count.total == 0 || !more || o.Dead() {
+	if count.total == 0 || !moreMayMatch || o.Dead() {
 		return count, nil
 	}
 
@@ -263,7 +263,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	}
 
 	o = o.withCount(count)
-	more := !count.uncountedAfter.isZero()
+	moreMayMatch := !count.uncountedAfter.isZero()
 
 	var previews map[int64]preview
 	if s != nil { // show why the messages match
@@ -273,9 +273,9 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 
 	// If the action applies to none of the selected messages, the page gives the reason for each. No action has run,
 	// so explainUnchanged gets the result that one would have had: all asked, none changed.
-	var none changeResult
+	var explained changeResult
 	if count.total == 0 {
-		c.explainUnchanged(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
+		c.explainUnchanged(ctx, o, &explained, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
 	}
 
 	status := http.StatusOK
@@ -284,19 +284,20 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	}
 
 	// If the page shows every match, the action takes their numbers instead of searching again.
-	byNumber := s != nil && len(o.Seqs) == 0 && !more && count.total == len(count.sample)
+	showsEveryMatch := !moreMayMatch && count.total == len(count.sample)
+	byNumber := s != nil && len(o.Seqs) == 0 && showsEveryMatch
 
 	c.render(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"Count":     count.total,
-		"More":      more,
+		"More":      moreMayMatch,
 		"First":     count.sample,
-		"Typed":     o.Destructive && (count.total > maxWithoutTyping || more),
+		"Typed":     o.Destructive && (count.total > maxWithoutTyping || moreMayMatch),
 		"Fault":     rejection,
 		"Tab":       t,
 		"Cut":       mayBeIncomplete && len(o.Seqs) == 0,
 		"Listed":    len(o.listedSeqs),
-		"Unchanged": none.Unchanged,
+		"Unchanged": explained.Unchanged,
 		"Reused":    count.reusedRows,
 		"Previews":  previews,
 		"Search":    s,

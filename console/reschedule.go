@@ -42,15 +42,15 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 		extendWriteDeadline(w)
 
 		// The URL has the message's number, but the stores reschedule by ID.
-		setDueTime := func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
-			return c.storeOf(b).Reschedule(ctx, name, id, due)
+		setDueTime := func(ctx context.Context, consumerOrTopic, id string) (inbox.ChangeResult, error) {
+			return c.storeOf(b).Reschedule(ctx, consumerOrTopic, id, due)
 		}
-		d, whyUnchanged, err := b.changeByID(r.Context(), seq, "rescheduled", setDueTime)
+		before, whyUnchanged, err := b.changeByID(r.Context(), seq, "rescheduled", setDueTime)
 
 		changed := err == nil && whyUnchanged == ""
 		fields := watermill.LogFields{
 			"numbers":       fmt.Sprint([]int64{seq}),
-			"message_uuids": d.MessageID,
+			"message_uuids": before.MessageID,
 			"due":           due.Format(time.RFC3339),
 		}
 		c.auditOneAndInvalidate(a, "reschedule", b, fields, changed, err)
@@ -60,7 +60,7 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, formatUTC(due))
 		}
 
-		if d.Seq == 0 { // the message was not found, so it has no page
+		if before.Seq == 0 { // the message was not found, so it has no page
 			result.Back = b.name
 			result.Label = "Back to the list"
 		}

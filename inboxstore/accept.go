@@ -78,21 +78,21 @@ func checkConsumers(envelopes []Envelope) error {
 	return errors.Join(errs...)
 }
 
-// groupByConsumer returns the sorted consumer names, and in slots the indexes of each consumer's envelopes.
+// groupByConsumer returns the sorted consumer names, and the indexes of each consumer's envelopes.
 //
 // Two calls that inserted the same rows in different orders could deadlock. accept therefore visits the consumers in
 // this order, and the queue sorts the rows of each consumer.
-func groupByConsumer(envelopes []Envelope) (consumers []string, slots map[string][]int) {
-	slots = map[string][]int{}
+func groupByConsumer(envelopes []Envelope) (consumers []string, indexes map[string][]int) {
+	indexes = map[string][]int{}
 	for i, e := range envelopes {
-		if _, known := slots[e.Consumer]; !known {
+		if _, known := indexes[e.Consumer]; !known {
 			consumers = append(consumers, e.Consumer)
 		}
-		slots[e.Consumer] = append(slots[e.Consumer], i)
+		indexes[e.Consumer] = append(indexes[e.Consumer], i)
 	}
 
 	slices.Sort(consumers)
-	return consumers, slots
+	return consumers, indexes
 }
 
 // Accept stores messages in the durable inbox, in the unit of work of ctx. A [Subscriber] or the
@@ -177,18 +177,18 @@ type Acceptor interface {
 	components() *components
 }
 
-// checkStore returns an error if store is nil or misconfigured. whose names the caller in the error
-// for a nil store, such as "webhook".
-func checkStore(store Acceptor, whose string) error {
+// checkStore returns an error if store is nil or misconfigured. caller, such as "webhook", appears in the error
+// for a nil store.
+func checkStore(store Acceptor, caller string) error {
 	if store == nil {
-		return fmt.Errorf("inboxstore: the %s's store is nil; pass inboxstore.New(work)", whose)
+		return fmt.Errorf("inboxstore: the %s's store is nil; pass inboxstore.New(work)", caller)
 	}
 	return store.Validate()
 }
 
 // accept validates all envelopes, and then appends them to the queue of each consumer. It returns the results
 // in the order of the envelopes.
-func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Result, error) {
+func accept(ctx context.Context, queues queueComponent, envelopes []Envelope) ([]Result, error) {
 	if err := checkConsumers(envelopes); err != nil {
 		return nil, err
 	}
@@ -202,7 +202,7 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 		}
 	}
 
-	if err := to.validateEnvelopes(withContextDelay(ctx, plain)); err != nil {
+	if err := queues.validateEnvelopes(withContextDelay(ctx, plain)); err != nil {
 		return nil, err
 	}
 	if len(envelopes) == 0 {
@@ -218,19 +218,19 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	}
 
 	results := make([]Result, len(envelopes))
-	consumers, slots := groupByConsumer(envelopes)
+	consumers, indexes := groupByConsumer(envelopes)
 	for _, consumer := range consumers {
-		group := make([]outboxstore.Envelope, len(slots[consumer]))
-		for n, i := range slots[consumer] {
+		group := make([]outboxstore.Envelope, len(indexes[consumer]))
+		for n, i := range indexes[consumer] {
 			group[n] = plain[i]
 		}
 
-		stored, err := to.appendStored(ctx, consumer, group)
+		stored, err := queues.appendStored(ctx, consumer, group)
 		if err != nil {
 			return nil, err
 		}
 
-		for n, i := range slots[consumer] {
+		for n, i := range indexes[consumer] {
 			results[i] = acceptResult(consumer, stored[n])
 		}
 	}

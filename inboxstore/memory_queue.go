@@ -88,7 +88,9 @@ func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
 		}
 
 		key := row.accepted.envelope.OrderingKey
-		if head, found := heads[key]; key != "" && (!found || row.accepted.seq < head) {
+		head, found := heads[key]
+		isFirstSoFar := !found || row.accepted.seq < head
+		if key != "" && isFirstSoFar {
 			heads[key] = row.accepted.seq
 		}
 	}
@@ -120,7 +122,8 @@ func (q *memoryQueue) findRunningHandler(ctx context.Context, consumer string) (
 		// There are two kinds of lease: a handler in leased mode has one on the inbox row, and a subscriber has one
 		// on an accepted message in the queue. The loop continues, because a locked row takes precedence over the
 		// error.
-		if left, _ := row.leaseLeft(); left > 0 || (row.isAccepted() && q.isClaimed(ctx, row)) {
+		handlerLeaseLeft, _ := row.leaseLeft()
+		if handlerLeaseLeft > 0 || (row.isAccepted() && q.isClaimed(ctx, row)) {
 			err = errStillHandling
 		}
 	}
@@ -151,15 +154,15 @@ func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 
 // stats counts the messages of one queue. The argument is a consumer's name, for its accepted and dead messages, or
 // the name of its retry queue. All retries count as Pending, also while they run.
-func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
-	if rowformat.IsRetryQueue(consumer) {
+func (q *memoryQueue) stats(ctx context.Context, queueName string) (outboxstore.Stats, error) {
+	if rowformat.IsRetryQueue(queueName) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 
 		var stats outboxstore.Stats
 
 		// OldestAge is how long a retry has been due without being claimed, so leased retries are left out of it.
-		for _, r := range q.records.retriesOf(rowformat.Consumer(consumer)) {
+		for _, r := range q.records.retriesOf(rowformat.Consumer(queueName)) {
 			stats.Pending++
 			if r.leaseToken == "" {
 				stats.OldestAge = max(stats.OldestAge, time.Since(r.due))
@@ -169,6 +172,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 		return stats, nil
 	}
 
+	consumer := queueName
 	stats, err := q.forConsumer(consumer).Stats(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()

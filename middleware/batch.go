@@ -276,14 +276,14 @@ func (b *batcher) stopWaitingForMore() {
 
 // runLeader is the leader's goroutine. It handles batches until the queue is empty; enqueue then starts a new leader.
 func (b *batcher) runLeader() {
-	more := false
+	hasLeftovers := false
 	for {
-		if !more { // the messages that the previous batch has left behind do not wait again
+		if !hasLeftovers { // the messages that the previous batch has left behind do not wait again
 			b.waitForMore()
 		}
 
 		var batch []*member
-		batch, more = b.dequeueBatch()
+		batch, hasLeftovers = b.dequeueBatch()
 		if batch == nil {
 			return
 		}

@@ -104,11 +104,11 @@ func (r *memoryRow) matches(f Filter, now time.Time) bool {
 	}
 
 	// The age of a published or dead row is measured from its finish time, and that of any other row from its due time.
-	since := r.finishedAt
-	if since.IsZero() {
-		since = r.due
+	agesFrom := r.finishedAt
+	if agesFrom.IsZero() {
+		agesFrom = r.due
 	}
-	oldEnough := f.Age == 0 || !since.After(now.Add(-f.Age))
+	oldEnough := f.Age == 0 || !agesFrom.After(now.Add(-f.Age))
 
 	return strings.Contains(r.lastError, f.Error) && oldEnough
 }

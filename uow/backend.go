@@ -55,8 +55,8 @@ func (a internalAPI) CanAutocommit(ctx context.Context) bool {
 	if a.work.overflow == nil { // a custom adapter, or SQLite
 		return false
 	}
-	_, poolIsFull := a.work.gate.LeaseWait(ctx)
-	return !poolIsFull
+	_, leaseNeedsFullPool := a.work.gate.LeaseWait(ctx)
+	return !leaseNeedsFullPool
 }
 
 // DeferSetup queues a statement in the transaction of ctx, to save a round trip. The driver later sends it together

@@ -97,5 +97,6 @@ func inspectQueue(channel *amqp.Channel, name string) (amqp.Queue, error) {
 		exclusive  = false
 		noWait     = false
 	)
-	return channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
+	var noArguments amqp.Table
+	return channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, noArguments)
 }

@@ -48,13 +48,13 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 	defer recoverAsUnreadable(&err, conn)
 
 	r := newFieldReader(conn)
-	pid := "pid"
-	if _, missing := r.lookup(pid); missing {
-		pid = "processID" // older versions
+	pidField := "pid"
+	if _, missing := r.lookup(pidField); missing {
+		pidField = "processID" // older versions
 	}
 
 	c := &PostgresConn{
-		PID:    uint32(r.int(pid)),
+		PID:    uint32(r.int(pidField)),
 		Socket: fieldAs[net.Conn](r, libPQ.socketPath),
 		Reader: fieldAs[*bufio.Reader](r, "buf"),
 	}

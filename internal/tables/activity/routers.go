@@ -77,14 +77,14 @@ func scanWithoutReport(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbe
 // scanHeartbeat reads the columns of a heartbeat, and any further columns into more.
 func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 	var consumers string
-	var lag int64
+	var lagMicros int64
 	var seen, now storage.Time
-	dest := []any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}
+	dest := []any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lagMicros, &seen, &now}
 	if err := scan(append(dest, more...)...); err != nil {
 		return h, err
 	}
 
-	h.PurgeLag = time.Duration(lag) * time.Microsecond
+	h.PurgeLag = time.Duration(lagMicros) * time.Microsecond
 	h.SeenAt = seen.UTC()
 	h.Age = max(0, now.UTC().Sub(seen.UTC()))
 
@@ -195,7 +195,8 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 
 	for _, h := range all {
 		if !h.Live() {
-			if newer.haveReplaced(h) || h.Age > expiredRetention || retainedExpired == maxExpired {
+			exceedsLimits := h.Age > expiredRetention || retainedExpired == maxExpired
+			if newer.haveReplaced(h) || exceedsLimits {
 				obsolete = append(obsolete, h)
 				continue
 			}

@@ -36,12 +36,15 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 	details := &r.Details
 	details.Parts = encodeParts(parts...)
 
+	idUnchanged := id == r.Key.MessageID
+	hasParts := parts != nil
+
 	switch {
-	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
+	case idUnchanged && hasParts: // different messages can have the same first part
 		r.DigestSource = r.ContentDigest()
 		details.KeyConfirmed = false
-	case id == r.Key.MessageID: // the middlewares have neither changed the ID nor split the message
-	case parts != nil || !identity.ValidID(id): // id cannot stand for the whole message
+	case idUnchanged: // the middlewares have neither changed the ID nor split the message
+	case hasParts || !identity.ValidID(id): // id cannot stand for the whole message
 		details.KeyConfirmed = false
 		r.DigestSource = id
 	case r.Delivery.Stored == nil: // the new row gets the changed ID; a stored message keeps its row
