@@ -101,8 +101,9 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		// If the store changed nothing, the page gives the message's current state as the reason. explainUnchanged is
 		// written for the actions of lists, so asOrder presents the edit as such an action on a dead message.
 		var result changeResult
+		var rowsBefore []row // not needed, because the edit concerns only one message
 		asOrder := workOrder{action: action{Done: "edited", listState: "dead"}, box: b}
-		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
+		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, rowsBefore, changed)
 
 		c.writePage(w, r, a, "edited", "Edit a message", map[string]any{
 			"Box":       b.name,
@@ -179,6 +180,6 @@ func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (edit in
 
 // canonicalMetadata returns metadata in a normalized JSON form, for comparison.
 func canonicalMetadata(text string) string {
-	list, _ := json.Marshal(decodeMetadata(text))
-	return string(list)
+	encoded, _ := json.Marshal(decodeMetadata(text))
+	return string(encoded)
 }

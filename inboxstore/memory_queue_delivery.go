@@ -57,11 +57,11 @@ func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 		return
 	}
 
-	ended := row.unlocked
+	unlocked := row.unlocked
 	s.queue.mu.Unlock()
 
 	select {
-	case <-ended:
+	case <-unlocked:
 	case <-ctx.Done():
 	}
 }
@@ -298,9 +298,9 @@ func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox
 
 // removeAccepted removes an accepted message from its queue and deletes its inbox row, which frees its ID and
 // idempotency key. It returns [inbox.ErrInFlight] if claim is no longer the message's lease. Otherwise it tells the
-// subscriber that nothing remains to be written, and calls the function then with the removed envelope, under the
+// subscriber that nothing remains to be written, and calls onRemoved with the removed envelope, under the
 // lock.
-func (q *memoryQueue) removeAccepted(ctx context.Context, claim *rowClaim, then func(outboxstore.Envelope)) error {
+func (q *memoryQueue) removeAccepted(ctx context.Context, claim *rowClaim, onRemoved func(outboxstore.Envelope)) error {
 	queue := q.forConsumer(claim.key.Consumer)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -312,7 +312,7 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, claim *rowClaim, then 
 	claim.noteNothingToWrite()
 	row := q.dedup.rowOf(claim.key)
 	q.dedup.remove(row)
-	then(row.accepted.envelope)
+	onRemoved(row.accepted.envelope)
 
 	return nil
 }

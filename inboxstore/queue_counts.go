@@ -38,30 +38,35 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 func countStored(ctx context.Context, store queueCounter, consumer string) (Stored, time.Duration, error) {
 	// Count the dead rows before the retry queue. A concurrent replay moves dead rows into the
 	// retry queue, so the opposite order could miss them in both counts.
-	own, err := store.stats(ctx, consumer)
+	mainQueue, err := store.stats(ctx, consumer)
 	if err != nil {
 		return Stored{}, 0, err
 	}
 
 	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
-	counts := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}
-	age := max(own.OldestAge, retries.OldestAge)
+	counts := Stored{
+		Accepted: mainQueue.Pending,
+		Leased:   mainQueue.Leased,
+		Dead:     mainQueue.Dead,
+		Waiting:  retries.Pending + retries.Leased,
+	}
+	age := max(mainQueue.OldestAge, retries.OldestAge)
 	if err != nil {
 		return counts, age, err
 	}
-	if own.Pending == 0 {
+	if mainQueue.Pending == 0 {
 		return counts, age, nil
 	}
 
 	// The pending messages include those that are retrying, which count as Waiting instead. The two counts may come
 	// from different moments, so min keeps Accepted from becoming negative.
 	retrying, err := store.countRetrying(ctx, consumer)
-	retrying = min(retrying, own.Pending)
+	retrying = min(retrying, mainQueue.Pending)
 	counts.Waiting += retrying
 
 	// A count that has reached the limit covers only some of the pending rows, and means "at least that many".
 	// Subtracting from it would make it look exact.
-	if own.Pending < outboxstore.StatsLimit {
+	if mainQueue.Pending < outboxstore.StatsLimit {
 		counts.Accepted -= retrying
 	}
 
@@ -164,12 +169,12 @@ func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue ma
 		return s.db.Each(ctx, "count_queues", []any{outboxstore.StatsLimit, sqlrun.JSON(queues)}, func(scan sqlrun.Scan) error {
 			var position int
 			var c queueCount
-			var age sql.NullInt64
-			if err := scan(&position, &c.Pending, &c.Leased, &c.Dead, &age, &c.retrying); err != nil {
+			var ageMicros sql.NullInt64
+			if err := scan(&position, &c.Pending, &c.Leased, &c.Dead, &ageMicros, &c.retrying); err != nil {
 				return err
 			}
 
-			c.OldestAge = time.Duration(age.Int64) * time.Microsecond
+			c.OldestAge = time.Duration(ageMicros.Int64) * time.Microsecond
 			byQueue[queues[position-1]] = c
 			return nil
 		})

@@ -213,7 +213,8 @@ func isConcurrentIndexChange(err error) bool {
 // a build may wait for it. A failure on one table does not stop the others. Its callers ignore the error, because
 // [BuildIndexes] builds whatever is still missing.
 func buildIndexesOfSmallTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	if len(skipIndexMigrationOptions(d)) == 0 || migratedByNewerRelease(ctx, db, d) {
+	hasIndexMigrations := len(skipIndexMigrationOptions(d)) > 0
+	if !hasIndexMigrations || migratedByNewerRelease(ctx, db, d) {
 		return nil
 	}
 

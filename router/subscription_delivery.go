@@ -147,9 +147,9 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	// An in-process broker can reuse the publishing handler's context for this message. Clear any
 	// decoding error in that context, because the error belongs to a different message.
 	if delivery.FromContext(ctx) != nil {
-		receipt := delivery.BrokerInfoIn(ctx)
-		receipt.Unreadable = nil
-		ctx = delivery.WithBrokerInfo(ctx, receipt)
+		info := delivery.BrokerInfoIn(ctx)
+		info.Unreadable = nil
+		ctx = delivery.WithBrokerInfo(ctx, info)
 	}
 
 	// watermill-redisstream redelivers with a context that cannot be canceled. Use the

@@ -178,7 +178,7 @@ func (s Scope) AfterOtherSavepoints(fn func()) {
 func (s Scope) lockConnAfterOtherSavepoints(ctx context.Context) error {
 	session := s.Session
 	var goroutine uint64
-	callsAtTimeout := -1 // the session's count of calls before the last wait that timed out
+	countAtTimeout := -1 // session.statementCount before the last wait that timed out
 
 	for {
 		if err := session.lockConn(ctx); err != nil {
@@ -190,7 +190,7 @@ func (s Scope) lockConnAfterOtherSavepoints(ctx context.Context) error {
 		}
 
 		// No call has run during a whole timeout, so the other goroutine may be waiting for this one.
-		if callsAtTimeout == session.statementCount {
+		if countAtTimeout == session.statementCount {
 			defer session.unlockConn()
 			return session.failPermanently(errStalled)
 		}
@@ -200,14 +200,14 @@ func (s Scope) lockConnAfterOtherSavepoints(ctx context.Context) error {
 		}
 
 		savepointEnded := session.savepointEnded
-		calls := session.statementCount
+		countBeforeWait := session.statementCount
 		session.unlockConn()
 
 		select {
 		case <-savepointEnded:
 		case <-ctx.Done(): // lockConn returns the error in the next iteration
 		case <-time.After(StallTimeout):
-			callsAtTimeout = calls
+			countAtTimeout = countBeforeWait
 		}
 	}
 }

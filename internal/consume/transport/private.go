@@ -68,7 +68,8 @@ func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *
 		t.addWarnings(logNoRequeue)
 	}
 
-	if s.nack.value == 0 { // a stated effect takes precedence
+	nackIsStated := s.nack.value != 0
+	if !nackIsStated {
 		if err != nil {
 			// The setting is unreadable, so assume the worst.
 			s.nack.value = public.NackDiscards

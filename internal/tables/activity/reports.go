@@ -112,7 +112,8 @@ func (r *HeartbeatTable) writeReport(ctx context.Context, h Heartbeat) error {
 // skips locked rows, so routers that prune concurrently do not wait for each other.
 func (r *HeartbeatTable) deleteOrphanedReports(ctx context.Context) error {
 	lockAndDelete := func(ctx context.Context, tx optional.Tx) error {
-		ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
+		const maxOrphans = 2 * pruneChunk
+		ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{maxOrphans}, sqlrun.Column[string])
 		if err != nil {
 			return err
 		}

@@ -174,7 +174,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	// are the values of "inbox list --state" that storedList serves, because the store has no list for them.
 	switch state := strings.ToLower(s.flagValue("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
-		return nonEmpty(storedList(state).readMatches(ctx, app, db, f, nil))
+		var noPayloadSearch *searcher
+		return nonEmpty(storedList(state).readMatches(ctx, app, db, f, noPayloadSearch))
 	}
 
 	// With any other --state, or without that flag, the command works on the store's own lists: dead messages,
@@ -190,7 +191,9 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 //
 // A key is unique only within its tenant, so the selectors of --key and --tenant both look up the pair.
 func (s Selector) asLookup() (inbox.Lookup, bool) {
-	if key := s.flagValue("key"); key != "" && (s.kind == "key" || s.kind == "tenant") {
+	key := s.flagValue("key")
+	isKeyOrItsTenant := key != "" && (s.kind == "key" || s.kind == "tenant")
+	if isKeyOrItsTenant {
 		return inbox.Lookup{IdempotencyKey: key, Tenant: s.flagValue("tenant")}, true
 	}
 	return inbox.Lookup{MessageID: s.value}, s.kind == "id"

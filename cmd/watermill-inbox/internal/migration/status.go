@@ -36,10 +36,10 @@ type schemaJSON struct {
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
 }
 
-// printSchemaStatus prints the schema's status and its missing indexes. current reports whether the schema is
+// printSchemaStatus prints the schema's status and its missing indexes. compatible reports whether the schema is
 // compatible with this release, even if optional migrations are missing. An incompatible schema is not an error, so
 // that the caller decides whether the command fails.
-func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (current bool, err error) {
+func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (compatible bool, err error) {
 	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
 	s.Version, err = db.SchemaVersion(ctx)
 	if err != nil {
@@ -167,11 +167,11 @@ The exit code is 1 if the tables are missing or incompatible with this release.`
 
 // printStatusAndRequireCompatible prints the schema version and fails if the schema is incompatible with this release.
 func printStatusAndRequireCompatible(ctx context.Context, app *cli.App, db *database.DB) error {
-	current, err := printSchemaStatus(ctx, app, db)
+	compatible, err := printSchemaStatus(ctx, app, db)
 	if err != nil {
 		return err
 	}
-	if !current {
+	if !compatible {
 		return cli.ErrReported
 	}
 	return nil
