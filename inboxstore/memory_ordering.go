@@ -111,7 +111,8 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 	// now instead of that retry. With AckIfStoredFirst, the retry must wait for its full backoff, and with Force, the
 	// message must be stored in any case.
 	ownRetryIsFirst := head == p.Key.MessageID
-	if ownRetryIsFirst && !queueing.AckIfStoredFirst && !queueing.AlwaysStore && yieldsToRedelivery(known) {
+	mustStayStored := queueing.AckIfStoredFirst || queueing.AlwaysStore
+	if ownRetryIsFirst && !mustStayStored && yieldsToRedelivery(known) {
 		return false, true, nil
 	}
 

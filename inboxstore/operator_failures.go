@@ -94,7 +94,9 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	attempts, err := s.retries.failures.history.Attempts(ctx, "consumer", consumer, messageID)
+
+	const labelInErrors = "consumer"
+	attempts, err := s.retries.failures.history.Attempts(ctx, labelInErrors, consumer, messageID)
 	return attempts, wrap("read attempts", err)
 }
 

@@ -115,7 +115,8 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
-	found, err := f.lockAndSearch(ctx, f.consumer, func(forgetRow) bool { return true })
+	anyRow := func(forgetRow) bool { return true }
+	found, err := f.lockAndSearch(ctx, f.consumer, anyRow)
 	if err != nil {
 		return err
 	}
@@ -257,7 +258,9 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 // locks the stored rows of the processed messages, and leaves the marked ones out of the result.
 func (tx forgetTx) readAndLockPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
 	read := 0
-	args := []any{consumer, after, forgetPageSize, consumer + rowformat.OriginalSuffix(1)}
+	const firstEdit = 1
+	originalsQueue := consumer + rowformat.OriginalSuffix(firstEdit)
+	args := []any{consumer, after, forgetPageSize, originalsQueue}
 
 	err = tx.forget.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow

@@ -320,7 +320,10 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 // isSkippableRedelivery reports whether r is an unchanged redelivery of known that must not run now; see
 // [delivery.BehindOptions.AckIfStoredUnchanged]. known may be nil.
 func (r *record) isSkippableRedelivery(known *record, queueing delivery.BehindOptions) bool {
-	return queueing.AckIfStoredUnchanged && r.isUnchanged(known) && (!queueing.OnlyAheadOfOffset || known.origin.AheadOfOffset)
+	if !queueing.AckIfStoredUnchanged || !r.isUnchanged(known) {
+		return false
+	}
+	return !queueing.OnlyAheadOfOffset || known.origin.AheadOfOffset
 }
 
 // isUnchanged reports whether r has the content of known, which may be nil.

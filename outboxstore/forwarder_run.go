@@ -48,8 +48,8 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	defer stopActivity()
 
 	// Save the publish errors that do not count as rejections, so that operators can see them.
-	stopErrorLog := f.errorSaver.start(ctx)
-	defer stopErrorLog()
+	stopSavingErrors := f.errorSaver.start(ctx)
+	defer stopSavingErrors()
 
 	// The heartbeat lets the console show that the outbox has a forwarder.
 	if standalone && !f.servesInbox() {

@@ -148,7 +148,8 @@ func (s *subscription) releaseHandlerFunction() {
 	s.subscriber = nil
 
 	s.dropSettled()
-	if s.inFlightAfterCompaction == 0 { // a handler that is still running needs its middlewares
+	allSettled := s.inFlightAfterCompaction == 0
+	if allSettled { // a handler that is still running needs its middlewares
 		s.composedMiddlewares.Clear()
 	}
 }
@@ -166,7 +167,7 @@ func (s *subscription) pump(ctx context.Context) {
 	})
 
 	// A nil channel disables its case. Stored messages are received only once delivery is allowed.
-	started := s.deliveryAllowed
+	pendingStart := s.deliveryAllowed
 	var stored <-chan *message.Message
 
 	for ctx.Err() == nil && !s.router.isClosing() {
@@ -182,8 +183,8 @@ func (s *subscription) pump(ctx context.Context) {
 			s.router.health.recordSubscriptionEnd(s.healthLabel)
 			return
 
-		case <-started:
-			started = nil
+		case <-pendingStart:
+			pendingStart = nil
 			stored = s.storedIn
 
 		case <-s.sweepTimer:
@@ -201,8 +202,8 @@ func (s *subscription) pump(ctx context.Context) {
 			}
 
 			// Until delivery is allowed, only a message that needs a rescue may pass. Any other message waits here.
-			if started != nil && !s.needsRescue(msg) {
-				awaitAll(ctx, s.router.closing, started)
+			if pendingStart != nil && !s.needsRescue(msg) {
+				awaitAll(ctx, s.router.closing, pendingStart)
 			}
 
 			// Some properties of a subscriber show only in its messages.

@@ -191,7 +191,8 @@ func (q *subscription) warnOfSettings() {
 	ordered := q.deliversOneAtATime() || q.ordersByKey()
 
 	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])
-	if ordered && limit < 0 {
+	unlimitedDeliveries := limit < 0
+	if ordered && unlimitedDeliveries {
 		logUnlimitedReorders.Log(q.riskLogger, q.logFields())
 	}
 

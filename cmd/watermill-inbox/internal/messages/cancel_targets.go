@@ -121,7 +121,8 @@ func (s *amendmentSelection) resolveTargets(
 
 		// loadFinding fills t.finding, and t.consumerOrTopic if the user gave no name and only one consumer or topic
 		// has the ID.
-		namesWithID, err := t.loadFinding(ctx, b.store(db), "")
+		const noPreferredState = ""
+		namesWithID, err := t.loadFinding(ctx, b.store(db), noPreferredState)
 		if err != nil {
 			return nil, err
 		}
