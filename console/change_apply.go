@@ -114,8 +114,8 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 				return false, err
 			}
 
-			// Time has run out within this step. The cursor end would skip the remaining rows, so continue after the
-			// chunk.
+			// If time has run out within this step, continue after the chunk. Continuing at end, the cursor of the
+			// whole step, would skip the remaining rows.
 			if len(remaining) > 0 && time.Now().After(deadline) {
 				result.continueAfter = chunk[len(chunk)-1].cursor()
 				return false, nil

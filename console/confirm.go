@@ -54,7 +54,7 @@ func (count *confirmationCount) add(rows []row) {
 //
 // The dead list is ordered by the time of death, which excludes most later messages. But a message can die before the
 // page is loaded, and its transaction can commit afterward. It then appears among the newest dead messages, although
-// the user never saw it. It therefore lists the newest numbers of that list too.
+// the user never saw it. This function therefore also lists the numbers of the dead messages that it counts.
 func (c *console) countForConfirmation(ctx context.Context, o workOrder, s *searcher) (confirmationCount, error) {
 	switch {
 	case len(o.Seqs) > 0:
@@ -73,7 +73,7 @@ func (c *console) countForConfirmation(ctx context.Context, o workOrder, s *sear
 func (c *console) countByListing(ctx context.Context, o workOrder) (count confirmationCount, err error) {
 	// o.countFrom is zero, unless the user continues where an earlier confirmation page has stopped.
 	count.unlistedAfter = o.countFrom
-	err = c.listRemainingNumbers(ctx, o, o.listToScan(nil), &count, count.add)
+	err = c.listRemainingNumbers(ctx, o, o.listToScan(nil), &count, count.add) // nil: there is no searcher
 
 	count.total = len(count.listedSeqs) // a scan can find a message twice, so the number of rows may be higher
 	if count.total == 0 {
@@ -84,13 +84,13 @@ func (c *console) countByListing(ctx context.Context, o workOrder) (count confir
 	return count, err
 }
 
-// countUpToLimit counts dead messages or the matches of a search, until it reaches a limit of count
-// or time.
+// countUpToLimit counts dead messages or the matches of a search, until it reaches maxCounted or a time limit. It
+// also lists their numbers.
 func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) (count confirmationCount, err error) {
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
-	t, _ := lookupTab(o.box, o.listState)
+	t, _ := lookupTab(o.box, o.listState) // a work order names an existing list
 
 	began := time.Now()
 	f := o.filterAtConfirmation()
@@ -149,6 +149,7 @@ func (c *console) listRemainingNumbers(
 	seqs := []int64(count.listedSeqs)
 	f.after = count.unlistedAfter
 
+	// Without a searcher, the scan returns the rows whatever their payload and metadata.
 	err := c.scanInSteps(ctx, o.box, t, f, nil, func(found []row, end cursor) (bool, error) {
 		rows := o.keepConfirmedRows(found)
 		each(rows)
@@ -211,11 +212,11 @@ func (c *console) serveConfirm(w http.ResponseWriter, r *http.Request, a Access)
 		return
 	}
 	if !o.isPermittedFor(a) {
-		c.writeForbidden(w, r, a, "")
+		c.writeForbidden(w, r, a, "") // this request only reads, so there is no attempted change to log
 		return
 	}
 
-	c.writeConfirmation(w, r, a, o, nil)
+	c.writeConfirmation(w, r, a, o, nil) // no earlier confirmation was rejected
 }
 
 // writeConfirmation renders the confirmation page, with the number of affected messages and a sample. If
@@ -252,7 +253,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout) // counting may have used the whole timeout
 	defer cancel()
 
-	t, _ := lookupTab(o.box, o.listState)
+	t, _ := lookupTab(o.box, o.listState) // a work order names an existing list
 
 	// Without the indexes of migration 5, a list can omit messages. The action would omit them too, so the page
 	// warns.
@@ -272,7 +273,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	}
 
 	// If the action applies to none of the selected messages, the page gives the reason for each. No action has run,
-	// so explainUnchanged gets the result that one would have had: all asked, none changed.
+	// so explainUnchanged gets no earlier rows, and the counts that an action would have had: all asked, none changed.
 	var explained changeResult
 	if count.total == 0 {
 		c.explainUnchanged(ctx, o, &explained, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
@@ -292,7 +293,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		"Count":     count.total,
 		"More":      moreMayMatch,
 		"First":     count.sample,
-		"Typed":     o.Destructive && (count.total > maxWithoutTyping || moreMayMatch),
+		"Typed":     o.Destructive && (count.total > maxWithoutTyping || moreMayMatch), // the user must type the count
 		"Fault":     rejection,
 		"Tab":       t,
 		"Cut":       mayBeIncomplete && len(o.Seqs) == 0,

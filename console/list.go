@@ -27,14 +27,14 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 		if !requested.isPermittedFor(a) {
-			c.writeForbidden(w, r, a, "")
+			c.writeForbidden(w, r, a, "") // this request only reads, so there is no attempted change to log
 			return
 		}
 
 		var p listPage
 		f := requested // becomes the filter that selected p
 
-		const excerpts = 2 * pageSize // a retrying list can find a message twice
+		const excerpts = 2 * pageSize // the scan of the retrying list can find a message twice
 		search := newSearcher(c, b, requested, c.cfg.Timeout/2, excerpts)
 
 		// A search calls the application's Config.Payload. It therefore runs before the transaction below, which would
@@ -210,7 +210,8 @@ func (c *console) listMayBeIncomplete(ctx context.Context, b *box, t tab, f filt
 }
 
 // listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5. It can run a query. If
-// the driver cannot do so without a transaction, LacksIndexes repeats the check in one.
+// the driver cannot do so without a transaction, LacksIndexes repeats the check in one. Any other error of the first
+// check counts as missing indexes, so that the page warns.
 func (b *box) listsByIndex(ctx context.Context) bool {
 	if !b.hasIndexedListStatement {
 		return false

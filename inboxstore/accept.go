@@ -157,6 +157,7 @@ func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results [
 		return nil, err
 	}
 
+	// Accept also runs in the application's transactions, so it does not rely on the caller's planner settings.
 	err = s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
 		return err

@@ -79,7 +79,8 @@ func (q *memoryQueue) wakeLocked(consumer string) {
 }
 
 // acceptedHeads returns the row number of the first unprocessed accepted message for each ordering
-// key. The caller holds the lock.
+// key. It skips the inbox rows that an open transaction locks, such as those of an uncommitted Accept. The caller holds
+// the lock.
 func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
 	heads := map[string]int64{}
 	for id, row := range q.dedup.rows {
@@ -103,6 +104,7 @@ func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
 //
 // Such a message does not block a retry with its ordering key that is due at t.
 func (q *memoryQueue) isScheduledAfter(consumer string, seq int64, t time.Time) bool {
+	// A row that cannot be read, because it is uncommitted or gone, is not scheduled.
 	row, err := q.byConsumer[consumer].Read(context.Background(), seq)
 	return err == nil && row.Attempt == 0 && row.Envelope.DueAt.After(t)
 }
@@ -138,6 +140,7 @@ func (q *memoryQueue) findRunningHandler(ctx context.Context, consumer string) (
 
 // isClaimed reports whether an accepted message has a lease that has not expired. The caller holds the lock.
 func (q *memoryQueue) isClaimed(ctx context.Context, row *memoryRow) bool {
+	// Read fails for a canceled context, which would make a leased message look free.
 	queued, err := q.byConsumer[row.key.Consumer].Read(context.WithoutCancel(ctx), row.accepted.seq)
 	return err == nil && queued.LeaseUntil.After(time.Now())
 }
@@ -152,7 +155,7 @@ func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
-// stats counts the messages of one queue. The argument is a consumer's name, for its accepted and dead messages, or
+// stats counts the messages of one queue. queueName is a consumer's name, for its accepted and dead messages, or
 // the name of its retry queue. All retries count as Pending, also while they run.
 func (q *memoryQueue) stats(ctx context.Context, queueName string) (outboxstore.Stats, error) {
 	if rowformat.IsRetryQueue(queueName) {

@@ -155,7 +155,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		}
 
 		// The handler's error counts as an attempt even if it resembles a transient error of the library. The
-		// exception is a nack, which [batcher.callHandler] has marked as excused.
+		// exception is a nack, which [batcher.callHandler] has marked as an error of the library.
 		return produced, pipeline.CountAsAttemptUnlessLibraryError(err)
 	}
 
@@ -168,7 +168,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 
 	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
 	b.runInSeparateTx = u.separateTxHandler(alone)
-	b.startGuard = &u.startGuard
+	b.startGuard = &u.startGuard // batches record their duration in the guard that separate transactions consult
 	return reportingResult(b.handle)
 }
 
@@ -203,8 +203,9 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		answered:    make(chan struct{}),
 	}
 
-	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. The first
-	// cfg.Wait of that time must not count. Every redelivery waits that long again, so it would be rejected again.
+	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. queuedAt lies
+	// cfg.Wait ahead, so that the configured wait does not count. Otherwise every redelivery, which waits as long, would
+	// be rejected too.
 	m.queuedAt = time.Now().Add(b.cfg.Wait)
 
 	if isSpurious(msg, m.key) {
@@ -267,6 +268,7 @@ func (b *batcher) enqueue(m *member) {
 	}
 }
 
+// stopWaitingForMore ends the leader's wait in waitForMore. It does not block, because one pending signal is enough.
 func (b *batcher) stopWaitingForMore() {
 	select {
 	case b.stopWaiting <- struct{}{}:
@@ -292,6 +294,8 @@ func (b *batcher) runLeader() {
 	}
 }
 
+// waitForMore gives an incomplete batch up to cfg.Wait to fill. The wait ends early if the queue has a full batch or
+// becomes empty, or at shutdown.
 func (b *batcher) waitForMore() {
 	runtime.Gosched() // let the goroutines that Watermill has already started join
 	if b.waitForMoreInTest() || b.cfg.Wait == 0 {

@@ -13,8 +13,8 @@ import (
 // server finishes the abandoned statement, and its transaction keeps the message's inbox row locked until then.
 // The message's immediate retries and the write that marks it as dead then find it "in flight".
 //
-// Such a lock wait normally means that another delivery is running, and counts no attempt. This file keeps it from
-// hiding the failure that has caused it.
+// Such a lock wait normally means that another delivery is running, and counts no attempt. This file keeps the
+// wait from hiding the handler's failure, which must count.
 
 // trackAbandonedStatement returns the result of a call of [unitOfWork.handle] that has failed with err. If the handler
 // has abandoned a statement, it records that in the delivery. If this call has only waited for such a statement, it
@@ -43,9 +43,9 @@ func (r *txRunner) trackAbandonedStatement(err error) error {
 		return err
 	}
 
-	// The transient error stays if the delivery is interrupted, for example by a shutdown, or if the database does not
-	// answer a ping. Those cases count as no attempt after any other failed run either. A missed ack deadline cancels
-	// the delivery too, but it does count.
+	// No failed run counts as an attempt if the delivery is interrupted, for example by a shutdown, or if the database
+	// does not answer a ping. Those cases therefore return the transient error. A missed ack deadline cancels the
+	// delivery too, but does count as an attempt.
 	interrupted := r.isClosing() || (d.Interrupted() && !d.MissedAckDeadline())
 	if interrupted || !r.respondsPromptly() {
 		return err
@@ -79,7 +79,8 @@ func (r *txRunner) hasAbandonedStatement(err error) bool {
 	return op.Op == "rollback" || op.Op == "commit"
 }
 
-// waitedForLock reports whether a write of the inbox store has failed because another transaction has locked the message.
+// waitedForLock reports whether a write of the inbox store has failed because another transaction has locked the
+// message. It knows only MySQL's lock timeout, because abandoned statements are tracked only there.
 func waitedForLock(err error) bool {
 	return errors.Is(err, delivery.ErrRowLocked) || dialect.MySQL.Classify(err) == dialect.LockTimeout
 }

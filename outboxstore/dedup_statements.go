@@ -10,7 +10,7 @@ import "github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 type dedupStatements struct {
 	encodeSingle         insertEncoder // for one row without a reserved sequence number
 	encodeMany           insertEncoder
-	hasConcurrentWriters bool   // such a database can also reserve sequence numbers
+	hasConcurrentWriters bool   // makes insert sort the rows, and reserve sequence numbers for several chunks
 	insertInboxRows      string // inserts an inbox queue's rows in inbox_messages, if they need a separate statement
 
 	// deleteExpiredInboxRows names the statement that runs before duplicates are looked up. In an inbox queue, it
@@ -70,7 +70,7 @@ func encodeBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []
 // encodeSingleBinaryInsert encodes a single row as one argument per column, which saves the database from parsing JSON.
 func encodeSingleBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
-	args := make([]any, 0, 13) // with room for the queue name and the payload
+	args := make([]any, 0, 13) // the 11 arguments below, the queue name and the payload
 	args = append(args,
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering,
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,

@@ -91,7 +91,7 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 	m.mu.Lock()
 	for _, seq := range seqs {
 		row := m.rows[seq]
-		if row == nil || row.openTx != nil {
+		if row == nil || row.openTx != nil { // an open transaction is still inserting or completing the row
 			continue
 		}
 
@@ -146,7 +146,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.clone()
-	copied.envelope.IdempotencyKey = "" // keys are unique in the outbox
+	copied.envelope.IdempotencyKey = "" // the edited row retains this key, which must be unique
 	copied.isEditOriginal = true
 
 	var id dedupKey

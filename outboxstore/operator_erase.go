@@ -141,7 +141,7 @@ func (r erasableRow) matchesTopic(topic string) bool {
 func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	for _, r := range rows {
 		result.Messages++
-		if State(r.state) != Forwarded {
+		if State(r.state) != Forwarded { // neither published nor canceled before
 			result.Canceled++
 		}
 	}
@@ -360,7 +360,8 @@ func (x *eraser) readCandidates(
 // For those that are still selected, it removes the data, cancels the unpublished ones, writes the marks, and deletes
 // the saved publish errors. It returns those rows with their earlier state, and the candidates that are gone.
 func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
-	// SQLite has no lock statement, because it allows only one writer at a time.
+	// "lock" locks the candidates' rows until the transaction ends. SQLite has no such statement, because it allows
+	// only one writer at a time.
 	if x.operator.mustLockForErase {
 		timeout := formatLockTimeout(x.operator.table.limits.lockWait)
 		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
@@ -374,7 +375,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 	}
 
 	// Unpublished rows are canceled, because a message must not be published without its data. Rows that were already
-	// canceled join that list, because the statement "mark" overwrites their earlier mark.
+	// canceled join that list, because the statement "mark" would otherwise clear the cancellation in their mark.
 	var canceled, published []int64
 	for _, r := range erased {
 		if r.canceled || State(r.state) != Forwarded {
@@ -393,6 +394,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 		return nil, nil, err
 	}
 
+	// "mark" records that the rows are erased. Its last argument says whether they are also canceled.
 	const (
 		erasedAndCanceled = true
 		erasedOnly        = false
@@ -404,7 +406,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 		return nil, nil, err
 	}
 
-	// Forget deletes only obsolete errors, so it must follow "cancel", which makes the errors of these rows obsolete.
+	// This call must follow "cancel", which makes the errors of these rows obsolete.
 	if err := x.operator.publishErrors.DeleteObsoleteOf(ctx, seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}

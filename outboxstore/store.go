@@ -43,7 +43,7 @@ type handle = storeapi.OutboxHandle
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	// These files hold the statements on the outbox table. The optional tables load their own files.
 	db := sqlrun.New(work, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
-	table := newSQLTable(db, defaultLimits.with(opts), nil)
+	table := newSQLTable(db, defaultLimits.with(opts), nil) // the outbox has no queue name
 	s := newStore(table, chooseQueueStatements(&table), newOptionalTables(work), table.validate())
 
 	// Give other packages of the library the purge lag for monitoring, and the steps of an erasure that covers both

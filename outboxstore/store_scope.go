@@ -59,7 +59,7 @@ func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 //
 // Deprecated: Scope is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) Scope(name string) *Store {
-	// Scope cannot return an error, so the new store reports configErr from Validate. Validate accepts a nil receiver.
+	// Scope cannot return an error, so the new store's Validate will return configErr. s.Validate accepts a nil s.
 	configErr := s.Validate()
 	if s == nil || s.table.db == nil {
 		// s is nil or a zero value, and has no runner to copy. Substitute one whose every statement returns configErr.

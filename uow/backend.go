@@ -52,7 +52,7 @@ func (a internalAPI) StandardPool() *sql.DB {
 // wait for a pooled connection, and the lease could expire meanwhile. Such a write must use Do, which can fall back to
 // the overflow connection outside the pool.
 func (a internalAPI) CanAutocommit(ctx context.Context) bool {
-	if a.work.overflow == nil { // a custom adapter, or SQLite
+	if a.work.overflow == nil { // a custom adapter, or SQLite, which is excluded too
 		return false
 	}
 	_, leaseNeedsFullPool := a.work.gate.LeaseWait(ctx)
@@ -68,6 +68,7 @@ func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
 		return false
 	}
 
+	// A deferredConn has no conn until BEGIN is sent. reserved is the connection on which the transaction will begin.
 	d, deferred := t.conn.(*deferredConn)
 	beginIsPending := deferred && d.conn == nil
 	if !beginIsPending {

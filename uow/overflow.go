@@ -33,7 +33,8 @@ type overflowOpener interface {
 }
 
 // newOverflowPool returns the overflow connection for b's pool. It returns nil for a custom adapter, and for
-// SQLite, where a pool's limit often keeps writers from competing for the lock.
+// SQLite. There, applications often limit the pool so that writers do not compete for the database's write lock, and a
+// further connection would defeat that limit.
 func newOverflowPool(b Beginner) *overflowPool {
 	adapter, ok := b.(overflowOpener)
 	if !ok {
@@ -93,7 +94,8 @@ func (o *overflowPool) removeUser() {
 // beginOrOverflow begins the transaction on the pool, like [ownTx.beginOnPool]. If a lease depends on the transaction
 // and the pool is full, it waits only briefly, and then begins on the overflow connection.
 func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
-	// Only a handler's transaction has a slot, its share of the pool. It never takes the overflow connection.
+	// Only a handler's transaction has a slot, its share of the pool. Such a transaction never takes the overflow
+	// connection.
 	if t.poolSlot != nil || t.work.overflow == nil {
 		return t.beginOnPool(ctx)
 	}

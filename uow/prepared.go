@@ -117,9 +117,9 @@ func (s *statementCache) prepareQueued(ctx context.Context) {
 		return
 	}
 
-	// A watch closes a half-open connection, which accepts statements but never responds. The following calls cannot
-	// have one, because database/sql picks their connections. A ping is watched, so let it find half-open connections
-	// first. If it fails, the work stays queued.
+	// A half-open connection accepts statements but never responds. Package halfopen closes such a connection, but only
+	// during a call that it watches. It cannot watch the calls below, because database/sql picks their connections. It
+	// does watch a ping, so ping first. If the ping fails, the work stays queued.
 	if p := s.postgresPool.Load(); p != nil {
 		if err := p.ping(ctx); err != nil {
 			return
@@ -238,9 +238,7 @@ func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error)
 	switch sqlState(err) {
 	case statementMissing, wrongArgumentCount: // a pooler may have switched the server session, so test for one again
 		s.pooler.invalidate()
-
-	// A migration has changed the result type. That says nothing about a pooler, so only the statement is evicted.
-	case resultTypeChanged:
+	case resultTypeChanged: // this says nothing about a pooler, so only the statement is evicted
 	default:
 		return
 	}
@@ -255,8 +253,8 @@ func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error)
 }
 
 // closeStatement closes a cached statement. Stmt.Close waits for the statement's running queries, and a query that was
-// abandoned on an unresponsive connection may never return. gate.Lost counts such calls. While there are any,
-// closeStatement therefore works in the background.
+// abandoned on an unresponsive connection may never return. gate.AbandonedConns counts such queries. While there are
+// any, closeStatement therefore works in the background.
 func (s *statementCache) closeStatement(stmt *sql.Stmt) {
 	if p := s.postgresPool.Load(); p != nil && p.gate.AbandonedConns.Load() > 0 {
 		go func() { _ = stmt.Close() }()

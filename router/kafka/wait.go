@@ -8,7 +8,7 @@ import (
 // sleep waits for d, and reports whether it has elapsed. It returns early if ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) bool { return sleepOrWake(ctx, d, nil) }
 
-// sleepOrWake is like sleep, but a signal on wake also ends it early.
+// sleepOrWake is like sleep, but a signal on wake also ends it early. wake may be nil.
 func sleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(d):

@@ -98,8 +98,8 @@ func Matches(group, message string) bool {
 	return false
 }
 
-// shorten returns pattern, the fingerprint of message, with at most maxLength bytes. A longer one keeps its start and
-// its end, with a checksum between them.
+// shorten limits pattern, the fingerprint of message, to maxLength bytes. A longer pattern keeps its start and its
+// end, with a checksum between them.
 //
 // message is needed only to see whether it is empty, or ends in the ellipsis that inbox.Clean appends when it truncates
 // a text for storage.

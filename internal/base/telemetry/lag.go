@@ -11,7 +11,9 @@ import (
 // unfinished records by partition. It must not block, because it runs during each collection of metrics, without
 // the cache that [Observe] has.
 func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() map[int32]int64) (stop func()) {
-	m := newMeter(provider, "")
+	m := newMeter(provider, "") // no label, because the callback sets the attributes
+
+	// Creating an instrument fails only for an invalid name, and still returns a usable instrument.
 	gauge, _ := m.Int64ObservableGauge("watermill_inbox.kafka.lag", metric.WithUnit("{record}"),
 		metric.WithDescription("The distance from a partition's oldest unfinished record to its high watermark, so it includes the records behind an open transaction. Only the partition's consumer reports it, so it is absent during an outage or rebalance."))
 

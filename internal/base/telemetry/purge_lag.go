@@ -39,13 +39,16 @@ func ObservePurgeLag(
 	query func(context.Context) (time.Duration, error),
 	overdue func() time.Duration,
 ) (stop func()) {
-	m := newMeter(provider, "")
+	m := newMeter(provider, "") // the gauge has one series, and so no label
+
+	// Creating an instrument fails only for an invalid name, and still returns a usable instrument.
 	gauge, _ := m.Float64ObservableGauge(name, metric.WithUnit("s"),
 		metric.WithDescription("How far the oldest deletable row is past its retention period, or how long the purge has been overdue, whichever is longer."))
 
 	ctx, cancel := context.WithCancel(context.Background())
 	cache := &queryCache[time.Duration]{ctx: ctx, query: query}
 
+	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		if !enabled() {
 			return nil

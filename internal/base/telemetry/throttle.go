@@ -14,7 +14,8 @@ import (
 // 1.
 func NewThrottled(provider metric.MeterProvider, consumer string, limits ...string) func(ctx context.Context, limit string) {
 	m := newMeter(provider, "consumer")
-	// The instrument is used directly, because Counter.Add cannot set the second attribute, "limit".
+
+	// The instrument is used directly, because Counter.Add sets only the attribute "consumer", and not "limit".
 	counter := m.newCounter("watermill_inbox.stored.throttled", "{claim}",
 		"Claims of a throttled consumer that left due messages waiting for a limit: running, rate, tenant_running or tenant_rate.").instrument
 

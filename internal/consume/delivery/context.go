@@ -44,8 +44,8 @@ func (d *Delivery) Done() <-chan struct{} {
 
 type deliveryKey struct{}
 
-// Value returns d itself for [FromContext], the delivery's [Effects] for code that reports a use of the database, and otherwise
-// the parent's values.
+// Value returns d itself for [FromContext], and the delivery's [Effects] for [txmark.ObserverKey], through which code
+// reports a use of the database. For other keys, it returns the parent's values.
 //
 // While Watermill's subscriber decorators run, Value also records whether they read a value that the broker's
 // subscriber has set. A retry from the inbox lacks that value, so the metadata that the decorators derive from it must

@@ -133,6 +133,7 @@ func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, pro
 			}
 		}
 
+		// "write" inserts the heartbeat's row, or renews the row that has its ID.
 		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds())
 		if err != nil {
 			return err
@@ -166,7 +167,8 @@ func (r *HeartbeatTable) deleteObsolete(ctx context.Context, tx optional.Tx) err
 
 	_, obsolete := SplitObsolete(all)
 	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
-		// The statement finds no row if the heartbeat has been renewed or another transaction locks it.
+		// "lock_expired" locks the heartbeat's row, and finds none if the heartbeat has been renewed or another
+		// transaction locks it. The column that it returns is not needed.
 		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, HeartbeatExpiry.Microseconds()}, new(string))
 		if err != nil {
 			return err
@@ -211,11 +213,12 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 	return current, obsolete
 }
 
-// newerHeartbeats summarizes the current heartbeats that [SplitObsolete] has passed. They are all newer than the next.
+// newerHeartbeats summarizes the current heartbeats that [SplitObsolete] has passed. They are all newer than the
+// heartbeat that it examines next.
 type newerHeartbeats struct {
 	names        map[string]bool
 	consumers    map[string]bool
-	lacksReport  map[string]bool // by name
+	lacksReport  map[string]bool // by name: whether some heartbeat with that name has no report
 	hasForwarder bool
 }
 

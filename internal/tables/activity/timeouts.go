@@ -49,7 +49,7 @@ func consumersTimingOut(work *uow.UnitOfWork) []string {
 
 type timeouts struct {
 	mu     sync.Mutex
-	series map[string]timeoutSeries
+	series map[string]timeoutSeries // by consumer
 }
 
 // timeoutSeries describes consecutive timeouts of one consumer that are close enough to count as one problem.
@@ -69,8 +69,8 @@ func (s timeoutSeries) hasEnded() bool {
 	return time.Since(s.last) > max(minQuietTime, 2*s.longestGap)
 }
 
-// add counts a timeout of consumer, in its current series or in a new one. It ignores a new consumer once maxNames have
-// a series, which limits the memory if consumer names come from external input.
+// add counts a timeout of consumer, in its current series or in a new one. It ignores a new consumer once maxNames
+// consumers have a series, which limits the memory if consumer names come from external input.
 func (t *timeouts) add(consumer string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

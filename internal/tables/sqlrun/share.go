@@ -12,14 +12,14 @@ import (
 // sharedReadKey is the context key of the unit of work whose transaction [Runner.InSharedReadTx] has begun.
 type sharedReadKey struct{}
 
-// InSharedReadTx calls fn with a read-only transaction in which table scans are disabled, so that its queries share the round
-// trips for the transaction and the settings. If the dialect has no settings, fn gets no transaction. Share ignores a
-// transaction in ctx, unless it comes from an enclosing Share.
+// InSharedReadTx calls fn with a read-only transaction in which table scans are disabled, so that its queries share
+// the round trips for the transaction and the planner settings. If the dialect has no such settings, fn gets no
+// transaction. A transaction in ctx is ignored, unless it comes from an enclosing InSharedReadTx.
 //
-// Share may call fn twice. Suppose that a query fails for a missing optional table, and fn continues without its
-// result. The failure has aborted the transaction, so the next query or the commit fails too. Share then calls fn again
-// without a transaction, so that the queries fail independently. It does not do that if ctx is canceled, or if fn has
-// returned an error that would recur, such as a statement timeout; see wouldRecur.
+// fn may be called twice. Suppose that a query fails for a missing optional table, and fn continues without its
+// result. The failure has aborted the transaction, so the next query or the commit fails too. InSharedReadTx then calls
+// fn again without a transaction, so that the queries fail independently. There is no second call if ctx is canceled,
+// or if fn has returned an error that would recur, such as a statement timeout; see wouldRecur.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
 func (r *Runner) InSharedReadTx(ctx context.Context, fn func(context.Context) error) error {

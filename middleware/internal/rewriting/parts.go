@@ -21,10 +21,11 @@ func partsOf(r identity.Record) []string { return identity.PartsOf(r.Details.Ori
 // encodeParts returns ids in the format of a row's header. The result is empty if there are no IDs.
 func encodeParts(ids ...string) string { return url.Values{"id": ids}.Encode() }
 
-// withParts returns r with the identity that the inbox stage has computed, and decides under which ID the message
-// is stored. parts is nil if key belongs to the whole message.
+// withParts returns r with key and parts, the identity that the inbox stage has computed, and decides under which
+// ID the message is stored. parts is nil if key belongs to the whole message.
 //
-// Setting r.Distinction gives the row an ID with a digest, which keeps it apart from other messages with its ID.
+// If r.DigestSource is set, [identity.Record.WithRowID] later adds a digest to the row's ID, which keeps the row apart
+// from other messages with that ID.
 func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record {
 	if r.Details.FromAccepted { // the row keeps the identity that Accept gave the message
 		r.Details.Parts = cmp.Or(encodeParts(parts...), r.Details.Parts)
@@ -81,7 +82,7 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 	return keys
 }
 
-// mayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a first part.
+// mayBeSplit reports whether r leaves open if its ID stands for the whole message, or only for a first part.
 //
 // A run ends at its first failure, so a single recorded part may be the whole message, or be followed by others. An
 // unconfirmed inner ID leaves the same question open. With two or more parts, the message is known to be split, so the

@@ -37,7 +37,7 @@ const staysKnown = -1
 
 // topicThrottle is the state of a topic whose rows have failed.
 type topicThrottle struct {
-	failures                     int           // since a row that had failed was last published
+	failures                     int           // failed calls; reset when a row that had failed is published
 	lastFailure                  time.Time     // when the last failed publish call ended
 	lastCallTook                 time.Duration // the duration of that call
 	lastReservation              time.Time     // the last reservation given to an untried row
@@ -47,7 +47,7 @@ type topicThrottle struct {
 
 // healthyFor is how long a successful publish counts as evidence that only some topics or messages
 // are failing, rather than the whole broker. The success must be on a topic that has not failed
-// since, or on the failing topic after its first ten failures.
+// since, or on the failing topic after more than [Probes] failures.
 const healthyFor = time.Hour
 
 // Failure describes an unclassified error.
@@ -101,8 +101,8 @@ func (th *Throttle) RecordFailure(row Row, started, now time.Time) Failure {
 	clearIfFull(th.successesAtFailure, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
 
-	// Start again after three backoffs without a failure. An earlier outage says nothing about this one.
-	// Dividing the gap cannot overflow, even with a very large MaxBackoff.
+	// Reset the topic after three times MaxBackoff without a failure. An earlier outage says nothing about this one.
+	// The gap is divided, because multiplying a very large MaxBackoff could overflow.
 	t, found := th.topics[row.Topic]
 	if !found || started.Sub(t.lastFailure)/3 > maxBackoff {
 		clearIfFull(th.topics, maxTopics)
@@ -141,6 +141,8 @@ func (th *Throttle) RecordFailure(row Row, started, now time.Time) Failure {
 	}
 
 	delete(th.delayedUntried, row.Seq)
+
+	// With the current count, the row becomes known at the next success. A known row must not lose that status.
 	if known {
 		th.successesAtFailure[row.Seq] = staysKnown
 	} else {
@@ -162,8 +164,8 @@ func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil
 // A burst of untried rows gets about half of the workers. With 8 workers and 300 ms per failed
 // call, 100 failing rows delay the healthy rows of their topic by up to about 8 s.
 //
-// Delay assumes that the caller releases a throttled row: it reserves the row's place among the delayed rows, and may
-// give an untried row its reservation.
+// The caller must release a throttled row with that delay, because the call changes the schedule: it advances
+// th.lastDueSlot, and may give an untried row its reservation.
 func (th *Throttle) ScheduleIfThrottled(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
 	t, found := th.topics[row.Topic]
 	if !found {
@@ -217,7 +219,8 @@ func (th *Throttle) failureHistory(row Row) (failed, known bool) {
 		return true, successesThen < th.successes
 	}
 
-	// The attempts of a row that a breaker has delayed are no sign of failures.
+	// Attempt counts claims. A row that the breaker has delayed was claimed without a publish call, so its attempts
+	// are no sign of failures.
 	_, delayedUntried := th.delayedUntried[row.Seq]
 	known = !delayedUntried && row.Attempt > stalledAfter
 	return known, known
