@@ -365,8 +365,8 @@ func (f failure) mayBeAckedAsCopy() bool {
 }
 
 // mayUseRetryQueue reports whether the message may wait in the retry queue. preferred says whether the caller
-// would send it there. Regardless of that, the message may wait there if holding it delays other messages, or if no broker or row
-// would deliver it again. It never may after a write to the retry queue has failed.
+// would send it there. Regardless of that, the message may wait there if holding it delays other messages, or if no
+// broker or row would deliver it again. It never may after a write to the retry queue has failed.
 func (f failure) mayUseRetryQueue(preferred bool) bool {
 	return !f.retryQueueFailed && (preferred || f.delaysOthers || f.source == fromFinishedRow)
 }
