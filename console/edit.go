@@ -37,8 +37,8 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		seq, d, err := b.readMessageInPath(ctx, r)
 
-		// The message has been edited, replayed or discarded since the form was loaded, perhaps by this same
-		// form.
+		// A missing number means that the message has been edited, replayed or discarded since the form was loaded,
+		// perhaps by this same form.
 		if errors.Is(err, errMessageNotFound) && hasMessageID(r) {
 			c.writeOutdatedEdit(w, r, a, b, http.StatusNotFound)
 			return
@@ -55,7 +55,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		saveEdit := c.cfg.Outbox.Edit
+		saveEdit := c.cfg.Outbox.Edit // not called if Outbox is nil, because b is then the inbox
 		if b == c.inbox {
 			saveEdit = c.cfg.Inbox.EditDead
 		}
@@ -180,6 +180,6 @@ func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (edit in
 
 // canonicalMetadata returns metadata in a normalized JSON form, for comparison.
 func canonicalMetadata(text string) string {
-	encoded, _ := json.Marshal(decodeMetadata(text))
+	encoded, _ := json.Marshal(decodeMetadata(text)) // cannot fail for a map of strings
 	return string(encoded)
 }

@@ -89,6 +89,7 @@ func isEditable(payload string) bool {
 		return false
 	}
 
+	// A payload with any other control character is not plain text.
 	return !strings.ContainsFunc(payload, func(r rune) bool {
 		return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t'
 	})

@@ -24,8 +24,8 @@ func (n limitedCount) String() string {
 	return formatCount(n.N, n.More)
 }
 
-// plus returns the sum, which is a lower bound if either count is. The sum is never Unknown, even if one of the counts
-// is.
+// plus returns the sum, which is a lower bound if either count is. It ignores Unknown, so a caller that may add
+// an unknown count must check for that separately.
 func (n limitedCount) plus(other limitedCount) limitedCount {
 	return limitedCount{N: n.N + other.N, More: n.More || other.More}
 }

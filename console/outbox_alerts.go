@@ -30,7 +30,7 @@ type outboxAlertQueries struct {
 	statements    *optional.Feature       // the statements of summary.sql, which a custom dialect may lack
 	publishErrors *activity.PublishErrors // for withPublishErrors, which runs with or without an alert
 
-	semaphore     chan struct{} // a semaphore that guards the following fields
+	semaphore     chan struct{} // guards the following fields; unlike with a mutex, the wait can be canceled
 	backlog       queryCache[topicBacklog]
 	lastPublished queryCache[storage.Time]
 }
@@ -73,7 +73,7 @@ func (cache *queryCache[T]) read(
 		return nil, false
 	}
 
-	_, generation := c.sampler.snapshot()
+	_, generation := c.sampler.snapshot() // each change in the console increments the generation
 	if cache.generation == generation && time.Now().Before(cache.expires) {
 		return cache.rows, true
 	}
@@ -92,7 +92,7 @@ func (cache *queryCache[T]) read(
 }
 
 // unpausedBacklog returns how long the oldest outbox message that no pause holds has been due. oldest is
-// that time for all messages.
+// that time for all messages, and is also the result if the query fails.
 func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, paused pausesView) time.Duration {
 	// The query is needed only if there would be an alert, and a pause could explain it.
 	if oldest <= maxBacklogAge || len(paused.List) == 0 {
@@ -149,8 +149,8 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 	return summary.Forwarders(heartbeats, active)
 }
 
-// withPublishErrors returns the outbox's failure groups found, plus the messages whose publish errors did not count
-// as rejections, as during a broker outage. Those errors are in a separate table, of which it reads up to limit rows.
+// withPublishErrors adds to found, the outbox's failure groups, the messages whose publish errors did not count as
+// rejections, as during a broker outage. Those errors are in a separate table, of which it reads up to limit rows.
 // It includes only the errors that match the topic and the time range of f.
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {

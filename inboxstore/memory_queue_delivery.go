@@ -52,7 +52,7 @@ func (s memoryQueueSource) Claim(ctx context.Context, request outboxstore.ClaimR
 func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 	s.queue.mu.Lock()
 	row := s.queue.dedup.rowOf(inbox.Key{Consumer: s.consumer, MessageID: id})
-	if row == nil || row.lockedBy == nil || row.accepted == nil {
+	if row == nil || row.lockedBy == nil || row.accepted == nil { // no transaction of Accept holds the row
 		s.queue.mu.Unlock()
 		return
 	}
@@ -133,7 +133,7 @@ func (q *memoryQueue) markProcessed(consumer string, seq int64) {
 	for id, row := range q.dedup.rows {
 		if id.consumer == consumer && row.isAccepted() && row.accepted.seq == seq {
 			row.accepted.finished = true
-			row.recordedAt = time.Now()
+			row.recordedAt = time.Now() // the row's retention period starts now
 		}
 	}
 }
@@ -162,8 +162,9 @@ func (q *memoryQueue) startDelivery(ctx context.Context, claim *rowClaim) (curre
 	}
 }
 
-// recordStart marks the delivery as started and returns true, if claim is still the message's lease. The message can
-// be a retry or an accepted message. The caller holds the lock.
+// recordStart marks the delivery as started and returns true, if claim is still the message's lease. The mark is the
+// lease token in startedToken, which hasStarted reads. The message can be a retry or an accepted message. The caller
+// holds the lock.
 func (q *memoryQueue) recordStart(ctx context.Context, id identity, claim *rowClaim) (current bool) {
 	if claim.inRetryQueue {
 		retry := q.records.retrying[id]
@@ -180,7 +181,7 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, claim *rowCl
 	}
 
 	// The inbox row retains the latest lease after it has ended, so only the queue shows whether it is still in
-	// force.
+	// force. A canceled ctx must not fail the read, because any error counts as a missing row.
 	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), claim.lease.Seq)
 	if err != nil { // the row is gone
 		return false
@@ -257,7 +258,8 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, erro
 
 	var locked *memoryAccepted
 
-	// Callbacks run in reverse order, so this one runs after the queue has unlocked its row.
+	// fencedBy must stay set as long as the queue's row is locked. CompleteIn registers the callback that unlocks that
+	// row, and callbacks run in reverse order, so this one is registered first.
 	err = q.work.AfterEnd(ctx, func(bool) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -269,7 +271,7 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, erro
 		return false, err
 	}
 
-	queue := q.forConsumer(c.key.Consumer)
+	queue := q.forConsumer(c.key.Consumer) // takes q.mu itself
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -301,7 +303,7 @@ func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox
 // subscriber that nothing remains to be written, and calls onRemoved with the removed envelope, under the
 // lock.
 func (q *memoryQueue) removeAccepted(ctx context.Context, claim *rowClaim, onRemoved func(outboxstore.Envelope)) error {
-	queue := q.forConsumer(claim.key.Consumer)
+	queue := q.forConsumer(claim.key.Consumer) // takes q.mu itself
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -329,7 +331,7 @@ func (q *memoryQueue) removeFiltered(ctx context.Context, claim *rowClaim) error
 }
 
 // tryBegin implements TryBegin. An accepted message that a subscriber of this store delivers already has an inbox
-// row, so it is fenced. For any other message, tryBegin inserts that row.
+// row, so it is fenced. For any other message, tryBegin inserts that row. With an error, the outcome has no meaning.
 func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	if err := key.Validate(); err != nil {
 		return inbox.InFlight, err

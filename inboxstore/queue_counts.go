@@ -33,7 +33,7 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
-// countStored counts a consumer's messages by state, in its queue of accepted messages and in its retry
+// countStored counts a consumer's messages by state, in its main queue (accepted and dead messages) and in its retry
 // queue. It also returns how long the most overdue of these messages has been due.
 func countStored(ctx context.Context, store queueCounter, consumer string) (Stored, time.Duration, error) {
 	// Count the dead rows before the retry queue. A concurrent replay moves dead rows into the
@@ -73,7 +73,7 @@ func countStored(ctx context.Context, store queueCounter, consumer string) (Stor
 	return counts, age, err
 }
 
-// countRetrying counts the accepted messages that are retrying.
+// countRetrying counts the accepted messages that are retrying. StatsLimit limits the rows that it examines.
 func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
 	_, err = s.db.RowInReadTx(ctx, s.sql.countRetrying, []any{consumer, outboxstore.StatsLimit}, &n)
 	return n, err
@@ -150,8 +150,9 @@ func prefetchCounts(ctx context.Context, store queueCounter, consumers []string)
 		return prefetchedCounter{queueCounter: store}
 	}
 
-	// If the statement has left out a consumer's main queue, that queue is counted later. Its retry queue must then
-	// be counted again after it, or a message that is replayed in between would be missing from both counts.
+	// If the statement has left out a consumer's main queue, countStored queries that queue later. A replay in between
+	// would move a dead message to the retry queue, and both counts would miss it. Drop the retry queue's count, so
+	// that countStored reads it again after the main queue.
 	for _, consumer := range consumers {
 		if _, counted := byQueue[consumer]; !counted {
 			delete(byQueue, rowformat.RetryQueue(consumer))
@@ -162,7 +163,7 @@ func prefetchCounts(ctx context.Context, store queueCounter, consumers []string)
 }
 
 // countQueues counts the named queues with one statement. A result row identifies its queue by its position in
-// queues, counted from 1.
+// queues, counted from 1. StatsLimit limits each count. On MySQL, the result omits a queue that has too many rows.
 func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
 	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
 		byQueue = make(map[string]queueCount, len(queues))

@@ -61,6 +61,8 @@ type InboxConfig struct {
 	MeterProvider metric.MeterProvider
 }
 
+// setDefaults fills in Consumer and Logger, and makes the logger summarize repeated errors. MessageID stays nil,
+// because identityFunctions must know whether the application has set it.
 func (c *InboxConfig) setDefaults() {
 	if c.Consumer == nil {
 		c.Consumer = defaultConsumer
@@ -78,13 +80,13 @@ func (c InboxConfig) identityFunctions() identity.KeyFunctions {
 	}
 	if f.MessageID == nil {
 		f.MessageID = identity.DefaultMessageID
-		f.OnlyUUID = f.IdempotencyKey == nil
+		f.OnlyUUID = f.IdempotencyKey == nil // Key then takes the UUID, and calls neither function
 	}
 	return f
 }
 
-// recordFinalKey returns the deduplication key of msg, and records it in the delivery as confirmed. Call it only after
-// the application's middlewares. If the run fails, [Attempts] stores the message with that key.
+// recordFinalKey returns the deduplication key of msg, and records it in the delivery. If the run fails, [Attempts]
+// stores the message with that key. Call it only after the application's middlewares, which can change the key.
 func recordFinalKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 	return cfg.identityFunctions().Key(msg)
 }
@@ -297,8 +299,9 @@ func (run *inboxRun) countFailure() {
 
 // complete runs the steps between the handler's return and the commit.
 //
-// The handler has succeeded before these steps, so their errors pass [pipeline.MarkIfUncommitted]. It marks an error that
-// shows an unusable transaction, so that the dead hook does not compensate for work that may be done.
+// If the handler has failed, complete only returns its error. Otherwise it passes the steps' errors through
+// [pipeline.MarkIfUncommitted]. That function marks an error that shows an unusable transaction, so that the dead hook
+// does not compensate for work that may be done.
 func (run *inboxRun) complete(msg *message.Message) error {
 	run.phaseStart = run.metrics.Handler.Since(run.ctx, run.phaseStart, run.key.Consumer) // the commit phase starts here
 	if run.handlerErr != nil {
@@ -344,7 +347,8 @@ func writeBeforeCommit(ctx context.Context, key inbox.Key) error {
 
 // countJoined counts a message as handled whose handler runs in the subscriber's transaction. The library cannot
 // observe the commit of that transaction. The count therefore waits in AfterJoin, whose functions
-// [unitOfWork.handleJoined] calls once the handler's savepoint has succeeded. Without that list, it counts now.
+// [unitOfWork.handleJoined] calls once the handler's savepoint has succeeded. If the delivery has no such list,
+// countJoined counts the message immediately.
 func (run *inboxRun) countJoined(msg *message.Message) {
 	count := func() { run.metrics.Handled.Add(run.ctx, 1, run.key.Consumer) }
 	if d := delivery.OfMessage(msg); d != nil {
@@ -371,8 +375,8 @@ func (run *inboxRun) countCommitted() {
 }
 
 // confirmCommit is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the inbox rows
-// in new transactions to find out whether the handler committed, and logs such a commit. handlerErr is the handler's
-// result, which chooses the log line.
+// outside that transaction to find out whether the handler committed, and logs such a commit. handlerErr is the
+// handler's result, which chooses the log line.
 func (i *inboxMiddleware) confirmCommit(
 	ctx context.Context,
 	handlerErr error,
@@ -393,7 +397,7 @@ func (i *inboxMiddleware) confirmCommit(
 // enough: after a rollback, another delivery may have processed that one message.
 func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool, error) {
 	for _, key := range keys {
-		unprocessed, err := i.store.Abandon(ctx, key) // despite its name, Abandon only reads
+		unprocessed, err := i.store.Abandon(ctx, key)
 		if err != nil {
 			return false, err
 		}

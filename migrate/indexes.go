@@ -176,7 +176,8 @@ func buildMissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (ta
 				continue
 
 			case d.Name == dialect.MySQL.Name && ctx.Err() == nil && dialect.Connection(lastErr):
-				// The server continues a build after the driver's read timeout.
+				// The connection is lost, perhaps to the driver's read timeout, after which the server continues the
+				// build. If that build completes the index, go on to the next one.
 				if awaitLostBuild(ctx, db, d, next) {
 					continue
 				}
@@ -258,7 +259,7 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s querier, d dialect.Dialect,
 			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`
 		args = []any{table, smallTableBytes}
 
-		// The lock fails immediately if the table is being written to.
+		// A table that is being written to must be left to BuildIndexes. NOWAIT makes the lock fail immediately then.
 		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
 	}
 
@@ -282,7 +283,7 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s querier, d dialect.Dialect,
 	return nil
 }
 
-// dropIndexes drops the indexes of the migrations after version. Services can keep running.
+// dropIndexes drops the indexes of the migrations after version, for [BackTo]. Services can keep running.
 func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {
 	pending := func(ctx context.Context, s querier, d dialect.Dialect) ([]string, error) {
 		return pendingDropStatements(ctx, s, d, version)
@@ -306,10 +307,10 @@ func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement st
 	switch {
 	case d.Name == dialect.Postgres.Name:
 		return execWithoutTimeouts(ctx, db, statement) // writers do not queue behind a concurrent build
-	case treatedAsPostgres(d): // a compatible server may lack pg_settings
+	case treatedAsPostgres(d): // a compatible server may lack pg_settings, where execWithoutTimeouts reads the timeouts
 		return run(db)
 	}
-	return withLockTimeout(ctx, db, d, run)
+	return withLockTimeout(ctx, db, d, run) // MySQL or SQLite
 }
 
 // skipIndexMigrationOptions returns options that make goose record the dialect's [indexMigrationFiles] without running
@@ -320,7 +321,7 @@ func skipIndexMigrationOptions(d dialect.Dialect) (opts []goose.ProviderOption) 
 			continue // the dialect has no such migration
 		}
 
-		doNothing := goose.NewGoMigration(version, nil, nil)
+		doNothing := goose.NewGoMigration(version, nil, nil) // has neither an up nor a down function
 		opts = append(opts, goose.WithExcludeNames([]string{file}), goose.WithGoMigrations(doNothing))
 	}
 	return opts

@@ -35,8 +35,8 @@ type sqlOperator struct {
 	canFind, canGroupFailures, canRetryNow, canEdit, canRepublish bool
 
 	canReadClock     bool   // List can read the database's time
-	findLatest       string // the statement that finds a row despite an outdated snapshot, if the dialect can
-	mustLockForErase bool   // false on SQLite, which has only one writer
+	findLatest       string // the statement with which Cancel and Reschedule reread a row that has changed
+	mustLockForErase bool   // Erase must lock its rows first; false on SQLite, which has only one writer
 	canReadPayloads  bool   // an erasure can compare payloads with their copies in the inbox
 }
 

@@ -48,7 +48,6 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 		return nil, wrap("find", err)
 	}
 
-	// Explain sets Paused and Blocked in the pending findings.
 	if err := o.states.SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, wrap("find", err)
 	}
@@ -85,9 +84,9 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 		return err
 	}
 
-	// The query needs the planner settings that disable table scans. A transaction of [sqlrun.Runner.InSharedReadTx] already has
-	// them. Otherwise Do uses the transaction of ctx, or begins one. That transaction may be the application's, so
-	// Borrowed applies the settings only for the query.
+	// The query needs the planner settings that disable table scans. A transaction of [sqlrun.Runner.InSharedReadTx]
+	// already has them. Otherwise Do uses the transaction of ctx, or begins one. That transaction may be the
+	// application's, so the settings are restored after the query.
 	if o.db.HasSharedReadTx(ctx) {
 		err = find(ctx)
 	} else {

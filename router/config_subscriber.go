@@ -166,8 +166,9 @@ func (m Mode) String() string {
 // delayed retries and replays work only with Configure.
 func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subscriber {
 	if cfg.Batch > 1 {
-		// Ask the subscriber to keep two batches of messages in flight, so that the next batch can fill while the
-		// current one is handled. A Batch above the maximum is only capped here, and startup reports it.
+		// Shared transactions need four times Batch messages in flight; see docs/handlers.md#shared-transactions. The
+		// subscribers of packages rabbitmq and kafka double the size that they get, so pass twice Batch. A Batch above
+		// the maximum is only capped here, and startup reports it.
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))
 	}
 

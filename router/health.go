@@ -66,7 +66,8 @@ func (r *Router) Ready(ctx context.Context) error {
 		return r.recordReadiness(err)
 	}
 
-	// The checks do not use ctx, so the cause of a timeout is logged even if the caller has left.
+	// The checks run with the probe's context, which a shutdown cancels. They do not use the caller's ctx, so the cause
+	// of a timeout is logged even if the caller has stopped waiting.
 	call := r.health.allChecks.Start(r.closing, func(ctx context.Context) error {
 		return r.recordReadiness(r.checkDependencies(ctx))
 	})
@@ -210,7 +211,8 @@ func (h *healthState) recordSubscriptionEnd(label string) {
 	h.endedSubscriptions[label] = true
 }
 
-// recordWorkerFailure fails liveness, unless the worker was being stopped. ctx is the worker's context.
+// recordWorkerFailure makes Live fail from now on, unless ctx, the worker's context, is canceled. The worker is then
+// expected to stop.
 func (h *healthState) recordWorkerFailure(ctx context.Context, name string, cause any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -23,7 +23,7 @@ func (s *subscription) deliverOrRequeue(ctx context.Context, msg *message.Messag
 	}
 
 	// An earlier delivery has stopped the handler, for example because the handler needs a Joiner. The message of that
-	// delivery returns to the broker, and this one must not overtake it.
+	// delivery returns to the broker, and a later message from the broker must not overtake it.
 	if isClosed(s.halted) && delivery.StoredOf(msg) == nil {
 		s.requeue(msg)
 		return true
@@ -49,22 +49,22 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	traits := &s.plan.transport
 	fromInbox := delivery.StoredOf(msg) != nil
 
-	s.position++
+	s.position++ // lets the stages restore the order, because Watermill handles each message in a separate goroutine
 	p := delivery.Pipeline{
 		Route: delivery.Route{
 			Handler:           s.handler,
 			Position:          s.position,
-			KnownFromProducer: true,
+			KnownFromProducer: true, // deliverOrRequeue has filtered out the spurious empty messages
 			FromInbox:         fromInbox,
 		},
-		Undecorated:  true,
+		Undecorated:  true, // the application's subscriber decorators have yet to run
 		HasInbox:     s.plan.hasInbox,
 		Subscription: s.ctx,
 	}
 
 	// watermill-sql sends a nacked message again without a new ack deadline. Such a delivery has only the rest of the
-	// time, so d.Shortened keeps a missed deadline from counting as a failed attempt. LacksForeignContextValues rules out
-	// watermill-sql. RecordAndCompareDeadline also remembers msg for the next call.
+	// time, so d.DeadlineShortened keeps a missed deadline from counting as a failed attempt. A subscriber with
+	// LacksForeignContextValues is known not to be watermill-sql, and needs no check.
 	sharesDeadline := !fromInbox && !traits.LacksForeignContextValues && s.resends.RecordAndCompareDeadline(msg)
 
 	if !fromInbox {
@@ -79,13 +79,14 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		msg.SetContext(s.adoptContext(msg.Context()))
 	}
 
-	// A serial subscriber is watermill-sql, whose messages carry its transaction. The application's subscriber
-	// decorators run next, and one could look up that transaction and pass it to the handler. The watch for uses of
-	// the transaction must therefore begin here.
+	// DeliversSerially identifies watermill-sql, whose messages carry its transaction. The router watches for uses of
+	// that transaction, because a handler without a Joiner would write there separately from its inbox row. The
+	// application's subscriber decorators run next and could pass the transaction on, so the watch begins here.
 	if s.plan.hasInbox && traits.DeliversSerially && !fromInbox {
 		s.subscriberTx.WatchDecorators(msg)
 	}
 
+	// A renamed consumer must also skip the messages that it has processed under its former name.
 	if s.formerLookup != nil {
 		p.SeenUnderFormerName = s.formerLookup.Seen
 	}
@@ -158,8 +159,8 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 		ctx = delivery.WithValuesOf(s.ctx, ctx)
 	}
 
-	// The subscriber's transaction is a value of this context. Mark saves the context as it was delivered, so that
-	// it can be retrieved from any context that is derived from it.
+	// The subscriber's transaction is a value of this context. Save the context as it was delivered, because the
+	// Joiner must notice its cancellation, which ends that transaction.
 	if s.plan.spec.cfg.Joiner != nil {
 		ctx = delivery.WithDeliveredContext(ctx)
 	}

@@ -18,8 +18,8 @@ func main() {
 	// A signal cancels ctx instead of ending the process, so that a command such as forward can shut down cleanly.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 
-	// Commands reach the streams and the environment through app. Interactive decides whether they can ask for
-	// confirmation, and Terminal whether a raw payload must be checked for control characters.
+	// Commands reach the streams and the environment through app. StdinIsTerminal decides whether they can ask for
+	// confirmation, and StdoutIsTerminal whether a raw payload must be checked for control characters.
 	app := &cli.App{
 		Stdin:            os.Stdin,
 		StdinIsTerminal:  isatty.IsTerminal(os.Stdin.Fd()),

@@ -43,6 +43,9 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		if statement.Kind == TransactionControl {
 			return nil, session.failPermanently(errTransactionControl)
 		}
+
+		// The application can use savepoints in its own SQL. Its ROLLBACK TO must not undo what other code has written
+		// since the SAVEPOINT, because that write would survive on a pool.
 		s.Savepoint.recordSQLSavepoint(statement)
 		if s.Savepoint.wouldUndoForeignWrite(statement) {
 			return nil, session.failPermanently(ErrForeignWrite)
@@ -68,7 +71,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 			// would commit each further statement separately. The cause is not wrapped, because the unit of work
 			// itself was not canceled.
 			canceledErr := fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error())
-			_ = session.failPermanently(canceledErr)
+			_ = session.failPermanently(canceledErr) // this call still returns the statement's own error
 		}
 
 		return reader, s.RecordError(err)
@@ -80,7 +83,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 // wait for its own savepoints, so both are open together, and no row lock keeps the workers apart.
 //
 // interleaves recognizes that case by two signs: other code has run inside the savepoint, and the writing goroutine did
-// not begin it. It exempts the savepoint of a Do or Join.
+// not begin it. The rule concerns only the application's transactions, not the savepoint of a Do or Join.
 func (s Scope) interleaves(statement Statement) bool {
 	sp := s.Savepoint
 	if sp == nil || sp.Callback {
@@ -94,14 +97,15 @@ func (s Scope) interleaves(statement Statement) bool {
 // RecordError returns the error of a statement or its rows. After a serialization failure or a deadlock, it
 // makes the whole unit of work fail, because a savepoint cannot renew the snapshot or free earlier locks.
 //
-// Observe also records the error for [Session.Explain]. In a dry run, it only shows the error to the Observer.
+// RecordError also records the error for [Session.Explain]. Without a session, it only shows the error to the Observer
+// of a dry run, if there is one.
 func (s Scope) RecordError(err error) error {
 	if err == nil || s.Session == nil {
 		return s.Observer.Result(err)
 	}
 	if s.Tx.Conflicts(err) {
 		cause := err
-		s.Session.conflict.CompareAndSwap(nil, &cause)
+		s.Session.conflict.CompareAndSwap(nil, &cause) // retains the first conflict; prepareForStatement then fails
 	}
 	return s.Session.recordResult(err)
 }
@@ -185,16 +189,18 @@ func (s Scope) lockConnAfterOtherSavepoints(ctx context.Context) error {
 			return err
 		}
 
+		// An ended session rejects every statement, so there is no reason to wait.
 		if session.ended || !s.isBehindOtherSavepoint(&goroutine) {
 			return nil
 		}
 
-		// No call has run during a whole timeout, so the other goroutine may be waiting for this one.
+		// No statement has run during a whole timeout, so the other goroutine may be waiting for this one.
 		if countAtTimeout == session.statementCount {
 			defer session.unlockConn()
 			return session.failPermanently(errStalled)
 		}
 
+		// The session closes this channel when a savepoint ends. Wait without the lock, which the other goroutine needs.
 		if session.savepointEnded == nil {
 			session.savepointEnded = make(chan struct{})
 		}

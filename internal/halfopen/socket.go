@@ -23,13 +23,15 @@ func (c SocketConn) AwaitResponse() {
 	}
 
 	// These calls transfer nothing. They only wait for the socket's write and read locks, which the
-	// driver holds while it waits for the server.
+	// driver holds while it waits for the server. The callback returns true to say that it is done. An error, as from a
+	// closed socket, also ends the wait, and so is ignored.
 	nothing := func(uintptr) bool { return true }
 	_ = raw.Write(nothing)
 	_ = raw.Read(nothing)
 }
 
-// rawConn returns nil if a custom dialer's connection has no socket.
+// rawConn returns the socket beneath any TLS layer. It returns nil if the socket is inaccessible, or if a custom
+// dialer's connection has none.
 func (c SocketConn) rawConn() (raw syscall.RawConn) {
 	if socket, ok := introspect.InnermostConn(c.Socket).(syscall.Conn); ok {
 		raw, _ = socket.SyscallConn()

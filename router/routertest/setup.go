@@ -99,7 +99,8 @@ func (h *Harness) setUp(cfg router.Config) error {
 		cfg.AcceptWarnings = append(slices.Clip(cfg.AcceptWarnings), "database_can_lose_messages")
 	}
 
-	cfg.Accepted.Batch = 1                           // one delivery at a time
+	// The harness runs one delivery at a time, so a claim must lease only one stored message.
+	cfg.Accepted.Batch = 1
 	cfg.Retention.Every = 100 * 365 * 24 * time.Hour // never purge
 
 	var err error
@@ -144,10 +145,11 @@ func replacePublishers(cfg *router.Config, publisher message.Publisher) {
 	}
 }
 
-// openStores completes the stores of cfg, and sets the harness's fields to them.
+// openStores fills in the unit of work and the stores that cfg lacks, and sets h.Work, h.Inbox and h.Outbox. If cfg
+// names no database, it creates the temporary one.
 func (h *Harness) openStores(cfg *router.Config) error {
 	switch {
-	case cfg.UnitOfWork != nil:
+	case cfg.UnitOfWork != nil: // use the test's unit of work
 	case cfg.Inbox != nil:
 		cfg.UnitOfWork = cfg.Inbox.UnitOfWork()
 	case cfg.Outbox != nil:
@@ -176,7 +178,7 @@ func (h *Harness) openStores(cfg *router.Config) error {
 		cfg.Outbox = outboxstore.New(h.Work)
 	}
 
-	// The harness itself needs both stores, even if the router uses only one.
+	// The harness itself needs both stores, even if the router uses only one. As returns nil for another kind of store.
 	h.Inbox, _ = unwrap.As[*inboxstore.Store](cmp.Or[router.Inbox](cfg.Inbox, inboxstore.New(h.Work)))
 	h.Outbox, _ = unwrap.As[*outboxstore.Store](cmp.Or[router.Outbox](cfg.Outbox, outboxstore.New(h.Work)))
 	if h.Inbox == nil || h.Outbox == nil {
@@ -212,13 +214,14 @@ func (h *Harness) openSQLite() (err error) {
 	return migrate.Throttle(h.ctx, h.DB, dialect.SQLite)
 }
 
-// loadInitialState checks the tables, records the dead messages of earlier tests, and starts the clock.
+// loadInitialState checks the tables and starts the clock. It records the dead messages of earlier tests in
+// h.deadBeforeNew, so that [Harness.Dead] omits them.
 func (h *Harness) loadInitialState() error {
 	if err := h.Inbox.Check(h.ctx); err != nil {
 		return err
 	}
 
-	seqs, err := h.listNewDead()
+	seqs, err := h.listNewDead() // lists all dead messages, because h.deadBeforeNew is still empty
 	if err != nil {
 		return err
 	}
@@ -249,7 +252,7 @@ func (h *Harness) startRouter() error {
 	case <-h.Router.Running():
 	case <-h.runReturned:
 	case <-time.After(max(h.timeout, time.Minute)): // a short CloseTimeout must not limit the startup
-		h.timedOut = true
+		h.timedOut = true // stopRouter must not wait for this router
 		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
 	}
 
@@ -270,8 +273,10 @@ func (h *Harness) startRouter() error {
 	return nil
 }
 
+// stopRouter closes the router, and waits for Run to return if the harness has called it.
 func (h *Harness) stopRouter() {
-	if h.timedOut { // Close would wait for the blocked handler again
+	// After a timeout, a handler or the startup may still be blocked, and Close would wait for it again.
+	if h.timedOut {
 		go func() { _ = h.Router.Close() }()
 		return
 	}

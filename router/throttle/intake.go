@@ -136,8 +136,8 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 func intakeIdentity(msg *message.Message) rowformat.Intake {
 	in := rowformat.Intake{Consumer: message.HandlerNameFromCtx(msg.Context())}
 
-	// A middleware can split a message by calling the handler several times. Only the first of those calls has the
-	// delivery's inbox key, so the later ones get no identity.
+	// A middleware can split a message by calling the handler several times. The delivery's key identifies only the
+	// first part. PartIDs is nil until a second part arrives, and the later parts get no identity.
 	if d := delivery.OfMessage(msg); d != nil && d.PartIDs() == nil {
 		if key, ok := d.ConfirmedKey(); ok {
 			in = rowformat.Intake{
@@ -196,7 +196,8 @@ func (t *transfer) prepareEnvelope(
 
 	e.OrderingKey = rowformat.StorableKey(e.OrderingKey)
 
-	// describe may have removed the message. Accept rejects such an envelope later.
+	// describe may have removed the message. Accept rejects such an envelope later. Otherwise earlierTransfers and
+	// Sibling give each of the delivery's messages a separate idempotency key and a separate run of the dead hook.
 	if e.Message != nil {
 		t.earlierTransfers, in.Sibling = d.RecordIntakeMessage(t.opts.Target, e.Message.UUID)
 	}

@@ -4,6 +4,6 @@
 // Start with [Traits] in transport.go, and [Inspect] in inspect.go, which derives them. Inspect reads stated properties
 // in statement.go, and the unexported settings of Watermill's subscribers in private.go.
 //
-// In the other direction, handshake.go lets this library's subscribers talk to the router. key_order.go, pause.go and
-// rescue.go each add one offer to that handshake. aws.go and warnings.go also check publishers.
+// Through handshake.go, the router and this library's subscribers agree on optional features when a subscription
+// starts. key_order.go, pause.go and rescue.go each add one such feature. aws.go and warnings.go also check publishers.
 package transport

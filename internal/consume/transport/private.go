@@ -29,7 +29,7 @@ func (t *Traits) applyPrivateSettings(subscriber message.Subscriber, depth int, 
 		// The stated deadline applies, but the subscriber still cancels a delivery at its own timeout. The router must
 		// know that timeout too, so that it can end the handler's run before the earlier of the two.
 		if t.CancelsAtDeadline {
-			t.CancelsAfter = deadline
+			t.CancelsAfter = deadline // 0 if it is unreadable
 		}
 	} else if err != nil {
 		// The deadline is unreadable, so hold a delivery for no longer than the shortest of the default limits.
@@ -53,7 +53,7 @@ func (t *Traits) applyPrivateSettings(subscriber message.Subscriber, depth int, 
 // [Traits.Disconnect] and [Traits.AwaitReconnect], because closing the connection is then the only way to return
 // messages to the queue.
 func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
-	// An error is ignored, because these two traits only select advisories.
+	// An error is ignored, because these two traits only decide which warnings are logged.
 	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil {
 		t.TransientQueue = transient
 		t.HasCompetingConsumers = competing
@@ -74,7 +74,7 @@ func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *
 			// The setting is unreadable, so assume the worst.
 			s.nack.value = public.NackDiscards
 			t.addWarnings(logUnknownAMQPVersion)
-		} else if noRequeue { // even without hasExchange, because of such a policy
+		} else if noRequeue { // even without hasExchange, because a server policy may set the exchange
 			s.nack.setFromPrivateSettings(public.NackDeadLetters, depth)
 		}
 	}
@@ -126,9 +126,11 @@ func (t *Traits) addWarnings(lines ...logline.Risk) {
 	}
 }
 
-// UnwrapTransformDecorator returns the subscriber and the transform inside a message.MessageTransformSubscriberDecorator. A result is nil
-// if it cannot be read. Watermill's router wraps each handler's subscriber in such a decorator. Package router takes it
-// apart, to inspect the subscriber inside and to save the decorator's goroutine.
+// UnwrapTransformDecorator returns the subscriber and the transform inside a
+// message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read.
+//
+// Watermill's router wraps each handler's subscriber in such a decorator. Package router takes it apart, to inspect the
+// subscriber inside and to avoid the goroutine that the decorator would start.
 func UnwrapTransformDecorator(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
 	inner, _ = introspect.Wrapped[message.Subscriber](decorated)
 	transform, _ = introspect.Wrapped[func(*message.Message)](decorated)

@@ -19,9 +19,9 @@ func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 // transparent marks the wrappers that [unwrapLayers] omits.
 func (Wrapper) transparent() {}
 
-// NamedSubscriber returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts that name. Only the
-// String method can be called. middleware.Chain uses it, because it sees only the subscriber's name in a message's
-// context.
+// NamedSubscriber returns a placeholder for a subscriber of which only the name is known. [Inspect] applies the traits
+// of the subscriber type with that name. Only the String method can be called. middleware.Chain uses the placeholder,
+// because a message's context has only the subscriber's name.
 func NamedSubscriber(name string) message.Subscriber { return namedSubscriber{name: name} }
 
 // namedSubscriber is the result of [NamedSubscriber]. Its Subscriber is nil.
@@ -32,11 +32,13 @@ type namedSubscriber struct {
 
 func (n namedSubscriber) String() string { return n.name }
 
-// HiddenSubscriber is like [NamedSubscriber], but [Inspect] treats the result as a wrapper that forwards the name. The router uses it if it
-// learns of a handler only from a message, whose context could name a wrapper as well as the subscriber itself.
+// HiddenSubscriber is like [NamedSubscriber], but [Inspect] treats the result as a wrapper that forwards the name. The
+// router uses it if it learns of a handler only from a message, whose context could name a wrapper as well as the
+// subscriber itself.
 func HiddenSubscriber(name string) message.Subscriber { return hiddenSubscriber{name: name} }
 
-// hiddenSubscriber is the result of [HiddenSubscriber]. It has a separate type, so that [knownTraitsKey] does not trust its name.
+// hiddenSubscriber is the result of [HiddenSubscriber]. It has a separate type, because [knownTraitsKey] takes the name
+// of a namedSubscriber for the subscriber's type.
 type hiddenSubscriber namedSubscriber
 
 func (h hiddenSubscriber) String() string { return h.name }
@@ -68,7 +70,7 @@ func unwrapLayers(subscribers []message.Subscriber) (layers []message.Subscriber
 // order, and so keeps the order of the messages. Existing programs may rely on that.
 func skipDecorators(topic string, layers []message.Subscriber) []message.Subscriber {
 	inner := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) })
-	if inner <= 0 {
+	if inner <= 0 { // there are only decorators, or no leading ones
 		return layers
 	}
 

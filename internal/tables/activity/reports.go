@@ -99,7 +99,7 @@ func scanWithReport(scan sqlrun.Scan) (Heartbeat, error) {
 }
 
 // writeReport stores the report of h in a savepoint of the transaction in ctx, so that a missing table does not abort
-// the heartbeat's write. If h already has a report, only its timeouts are updated.
+// the heartbeat's write. If the table already has a report for h, only its timeouts are updated.
 func (r *HeartbeatTable) writeReport(ctx context.Context, h Heartbeat) error {
 	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...)) // [] instead of null for a nil slice
 	return r.unlessReportsMissing(func() error {
@@ -107,9 +107,11 @@ func (r *HeartbeatTable) writeReport(ctx context.Context, h Heartbeat) error {
 	})
 }
 
-// deleteOrphanedReports deletes a limited number of reports that have no heartbeat. Those remain after deleteObsolete,
-// and after an earlier release, which does not know the reports, has deleted heartbeats. The statement lock_orphans
-// skips locked rows, so routers that prune concurrently do not wait for each other.
+// deleteOrphanedReports deletes up to maxOrphans reports that have no heartbeat. deleteObsolete leaves up to pruneChunk
+// of them per call. An earlier release leaves more, because it deletes heartbeats without knowing of the reports.
+//
+// The statement lock_orphans skips locked rows, so routers that prune concurrently do not wait for each other. The
+// statement delete removes one report by its heartbeat's ID. A missing table is not an error.
 func (r *HeartbeatTable) deleteOrphanedReports(ctx context.Context) error {
 	lockAndDelete := func(ctx context.Context, tx optional.Tx) error {
 		const maxOrphans = 2 * pruneChunk

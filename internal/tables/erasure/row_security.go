@@ -25,8 +25,8 @@ func WarnOfRowSecurity(ctx context.Context, work *uow.UnitOfWork) {
 }
 
 // AddRowSecurity queries the database of each store for active policies. It adds the findings to r.RowSecurity,
-// once if both stores have the same finding, and then lists the hidden rows in r.NotReached. It skips a nil or
-// invalid store.
+// once if both stores have the same finding. If there is any, it notes in r.NotReached that hidden rows were not
+// erased. It skips a nil or invalid store.
 func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 	for _, store := range stores {
 		if store == nil || store.UnitOfWork().Validate() != nil {
@@ -45,8 +45,8 @@ func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 }
 
 // findRowSecurity queries the database for policies that apply to the library's tables. A check that only warns must
-// not fail a completed erasure. findRowSecurity therefore ignores errors, and uses optional.DetachIfPossible so that, where
-// possible, a failed query does not abort the caller's transaction.
+// not fail a completed erasure. findRowSecurity therefore ignores errors. If possible, it also stays out of the
+// caller's transaction, which a failed query would abort.
 func findRowSecurity(ctx context.Context, work *uow.UnitOfWork) rowsecurity.Finding {
 	active, _ := backend.Of(work).RowSecurity(optional.DetachIfPossible(ctx, work))
 	return active

@@ -7,21 +7,22 @@
 // # Probes
 //
 // A probe runs the application's middlewares without the handler, to find the identity under which a message is
-// stored. They see a success, also in Watermill's CircuitBreaker. A probe precedes the storing of a paused or
-// blocked message, and follows a failure. No probe follows a delivery that Strict has rejected for its changed ID.
+// stored. The middlewares see a success, which Watermill's CircuitBreaker also counts. A probe precedes the storing of
+// a paused or blocked message, and follows a failure, unless Strict has rejected the delivery for its changed ID.
 //
-// After an ack timeout, the middlewares also identify a redelivery that has new metadata, or any
-// redelivery if they change IDs. They then get the same error again, with a canceled context. If
-// they fail or time out first, a message with the same delivered ID, key and payload counts as the
-// stored message. If they change IDs, its metadata must be equal too.
+// A message that has missed its ack deadline is stored, and the broker also redelivers it. The middlewares run to
+// identify that redelivery if it has new metadata, or in any case if they change IDs. In place of the handler's result,
+// they get the first delivery's error again, with a canceled context. If the middlewares fail or time out before that
+// point, a redelivery with the same delivered ID, key and payload counts as the stored message. If the middlewares
+// change IDs, its metadata must be equal too.
 //
 // # Parts
 //
 // A middleware can split a message by calling the next handler once per part. A run ends at its first
-// failure, so a processed ID does not prove that the whole message is processed. That applies to any
-// ID that a middleware has changed. It applies to a delivered ID only if the consumer is known to give
-// that ID to a part, because the failed duplicates of all other consumers must be acked. A mark in the
-// store records that knowledge.
+// failure, so a processed ID does not prove that the whole message is processed. Any ID that a middleware has changed
+// may belong to a part. The ID with which the message was delivered is treated as a part's only if the store has
+// recorded that the consumer gives that ID to a part. For any other consumer, a failed delivery with a processed ID is
+// a duplicate, and must be acked.
 //
 // A part with the ID of a stored message finishes that message's row. A separate row, the remainder, then
 // keeps the other parts.

@@ -57,14 +57,14 @@ func Config(cfg v3.Config) v2.Config {
 			Arguments:       cfg.Consume.Arguments,
 		},
 
-		// The adapter described above. It wraps the default builder of v3 if cfg has no builder.
+		// The adapter wraps the default builder of v3 if cfg has no builder.
 		TopologyBuilder: newBuilderAdapter(cfg),
 	}
 }
 
 // toV3 converts a configuration back to v3, because a v3 topology builder takes the configuration as an argument.
 // It leaves Marshaler and TopologyBuilder unset, because their types are specific to each version.
-// [topology.builderConfig] fills them in from the application's original configuration.
+// [builderAdapter.builderConfig] fills them in from the application's original configuration.
 func toV3(cfg v2.Config) v3.Config {
 	return v3.Config{
 		Connection: v3.ConnectionConfig{

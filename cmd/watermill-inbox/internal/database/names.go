@@ -57,7 +57,7 @@ func (db *DB) distinctNames(ctx context.Context, wanted string, indexes ...nameI
 	}
 
 	for _, index := range indexes {
-		// The loop below may reach its limit before it reaches wanted.
+		// Look up wanted separately, because the loop below may reach maxNames first.
 		nearest, err := db.firstName(ctx, index, wanted)
 		if err != nil {
 			return nil, err

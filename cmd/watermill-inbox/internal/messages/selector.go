@@ -170,8 +170,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	// field empty except the one of the selector's kind.
 	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
 
-	// The inbox has no query that filters messages in all states, so look where the command itself will look. These
-	// are the values of "inbox list --state" that storedList serves, because the store has no list for them.
+	// The inbox has no query that filters messages in all states, so search the list that the command itself will read.
+	// The store has no list for the following values of "inbox list --state", so storedList scans the rows for them.
 	switch state := strings.ToLower(s.flagValue("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
 		var noPayloadSearch *searcher
@@ -231,7 +231,8 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 	// deduplication record with its tenant, so scan those records unless the counts have already found something.
 	//
 	// scan_processed returns the next records after a consumer and message ID, in that order. Its columns are the
-	// consumer, the message ID and the tenant, which is NULL unless the message is processed.
+	// consumer, the message ID and the tenant, which is NULL unless the message is processed. The last argument is the
+	// page size.
 	statements := optional.New(db.UnitOfWork, "inbox_erase.sql")
 
 	// scanAndSetFound sets found if a record has the tenant, which ends the loop below. It returns only the record's

@@ -77,9 +77,8 @@ var migrationHeader = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
 
 // migrationsAfter returns the migrations in text whose number is greater than number.
 //
-// text is the output of [migrate.Print], which has the migrations in ascending order.
-//
-// The result is therefore the rest of text from the first such header on, or "" if there is none.
+// text is the output of [migrate.Print], which has the migrations in ascending order. The result is therefore the rest
+// of text from the first such migration's header on, or "" if there is none.
 func migrationsAfter(text string, number int) string {
 	for _, found := range migrationHeader.FindAllStringSubmatchIndex(text, -1) {
 		// found holds the start and end of the header, followed by those of the migration's number.

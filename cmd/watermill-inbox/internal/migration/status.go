@@ -165,7 +165,7 @@ The exit code is 1 if the tables are missing or incompatible with this release.`
 	}
 }
 
-// printStatusAndRequireCompatible prints the schema version and fails if the schema is incompatible with this release.
+// printStatusAndRequireCompatible prints the schema's status, and fails if it is incompatible with this release.
 func printStatusAndRequireCompatible(ctx context.Context, app *cli.App, db *database.DB) error {
 	compatible, err := printSchemaStatus(ctx, app, db)
 	if err != nil {
