@@ -88,8 +88,8 @@ func (b *box) changeByID(ctx context.Context, seq int64, participle string,
 		return d, "", err
 	}
 
-	// Check the row first. A finished row, such as the original of an edited message, can have the
-	// same ID as a pending message that the user did not select.
+	// change selects by ID, so check the row's own state first. A finished row, such as the original of an edited
+	// message, can have the same ID as a pending message that the user did not select.
 	why := tooLateReason(d.ActionState())
 	if d.IsOriginal() {
 		why = "it is the original of an edited message"

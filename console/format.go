@@ -46,6 +46,7 @@ func indentJSON(payload []byte, limit int) (string, bool) {
 	var inString, escaped bool
 	for _, c := range compact.Bytes() {
 		if inString {
+			// A string ends at a quote, unless a backslash has escaped that quote.
 			inString = escaped || c != '"'
 			escaped = !escaped && c == '\\'
 		} else {

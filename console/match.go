@@ -14,7 +14,7 @@ import (
 // This file builds the excerpt that a list shows for each result of a search: the matching text, with a little of
 // the payload on each side.
 
-// matchContext is the most characters that a preview shows on each side of a match.
+// matchContext is the most characters that an excerpt shows on each side of a match.
 const matchContext = 40
 
 // matchExcerpt shows why a search has found a message. It does not retain the payload.

@@ -56,8 +56,7 @@ func (d messageDetail) headingState(found []inbox.Finding) string {
 // and "blocked" if they wait for an earlier message with the same ordering key. The lists' queries report both as
 // pending.
 //
-// Explain queries the pauses and the ordering keys, and sets Paused and Blocked in found. Detach keeps those queries
-// out of any transaction of the application, but lets them share the list's own.
+// The queries for pauses and ordering keys stay out of any transaction of the application, but can share the list's.
 func (b *box) fillHolds(ctx context.Context, rows []row) error {
 	found := make([]inbox.Finding, len(rows))
 	for i, r := range rows {

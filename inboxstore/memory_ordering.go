@@ -84,7 +84,7 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 		return leasedErr == nil, false, leasedErr
 	}
 
-	// With Check, the caller wants to determine the identity of a new, blocked message before it is stored.
+	// With CheckOnly, the caller wants to determine the identity of a new, blocked message before it is stored.
 	if head != "" && queueing.CheckOnly && !r.isUnchanged(known) {
 		return false, false, delivery.ErrBlocked
 	}
@@ -99,7 +99,7 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 		return true, false, nil
 	}
 
-	// From here on, p would be stored. With Refuse, the caller wants an error instead.
+	// From here on, p would be stored. With FailIfBlocked, the caller wants an error instead.
 	if queueing.FailIfBlocked {
 		return false, false, delivery.ErrBlocked
 	}
@@ -108,8 +108,8 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 	}
 
 	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may run
-	// now instead of that retry. With AckIfStoredFirst, the retry must wait for its full backoff, and with Force, the
-	// message must be stored in any case.
+	// now instead of that retry. With AckIfStoredFirst, the retry must wait for its full backoff, and with
+	// AlwaysStore, the message must be stored in any case.
 	ownRetryIsFirst := head == p.Key.MessageID
 	mustStayStored := queueing.AckIfStoredFirst || queueing.AlwaysStore
 	if ownRetryIsFirst && !mustStayStored && yieldsToRedelivery(known) {
@@ -120,9 +120,9 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 		return false, false, leasedErr
 	}
 
-	// The verdict Keep means that p is a duplicate of a stored message that has not run yet, whose row stays as it
-	// is. Otherwise p is stored. If it replaces a row and has no idempotency key, inheritKey preserves the key and
-	// tenant of that row.
+	// LeaveRow means that p is a duplicate of a stored message that has not run yet, whose row stays as it is.
+	// Otherwise p is stored. If it replaces a row and has no idempotency key, inheritKey preserves the key and tenant
+	// of that row.
 	if verdict != ident.LeaveRow {
 		r.inheritKey(known)
 		o.retries.enqueue(r)
@@ -189,8 +189,8 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 		key := row.accepted.envelope.OrderingKey
 		seq := row.accepted.seq
 
-		// CanBlock excludes the empty key and the generated key of a paused backlog. A message that fails loses that
-		// key, so it never holds up the others.
+		// CanBlock excludes the empty key, and the key that is generated for messages stored during a pause. A message
+		// that fails loses the generated key, so it never holds up the others.
 		if !rowformat.CanBlock(key) {
 			return false
 		}
@@ -203,6 +203,7 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 			return false
 		}
 
+		// The first retry also goes ahead of an earlier accepted message that is scheduled for after the retry is due.
 		retryStoredFirst := firstRetry.lastAcceptedSeq < seq
 		retryRunning := firstRetry.leaseToken != ""
 		return retryStoredFirst || retryRunning || o.queue.isScheduledAfter(f.Consumer, seq, firstRetry.due)
@@ -231,8 +232,8 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	return nil
 }
 
-// deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
-// message with that ordering key can now run.
+// deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the
+// next message with that ordering key can now run.
 func (o *memoryOrdering) deleteRetry(key inbox.Key) {
 	o.mu.Lock()
 	delete(o.records.retrying, messageIdentityOf(key))

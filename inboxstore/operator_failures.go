@@ -40,11 +40,11 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 	return s.operator.failing(ctx, filter)
 }
 
-// failing lists retrying messages. SQL cannot evaluate a group's pattern, so the statement preselects rows by
-// a substring, and the exact match is checked here.
+// failing lists retrying messages from their rows in inbox_failures. SQL cannot evaluate a group's pattern, so the
+// statement preselects rows by a substring of the last error, and the exact match is checked here.
 func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
 	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
-		found = nil
+		found = nil // the transaction can be retried
 
 		// The statement takes one substring. With a group, the exact match discards some of the rows, so the
 		// statement must read more than the caller's limit.
@@ -72,8 +72,8 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 	return found, nil
 }
 
-// scanFailing reads a row of the statement failures. The end of a pause can move the first failure past the last
-// one, so the first is limited to the last.
+// scanFailing reads a row of the statement failures. The end of a pause moves the time of the first failure forward,
+// possibly past that of the last failure, so FirstFailedAt is limited to LastFailedAt.
 func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 	var first, last int64
 	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
@@ -123,7 +123,8 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	}
 
 	// SQL cannot evaluate a group's pattern, so the statements preselect rows by a substring. The exact match follows
-	// below.
+	// below. Each statement reads the latest failures up to the limit and only then filters them, so a filter needs a
+	// higher limit.
 	substring := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	limit := outboxstore.FailuresRead
 	if filter.Consumer != "" || filter.Topic != "" || substring != "" {
@@ -141,6 +142,7 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 		return s.db.Each(ctx, "dead_errors", args, dead.scan)
 	}
 
+	// Do would join a transaction in ctx. OutsideTransaction makes it begin a separate, read-only one.
 	err = s.queue.expiries.table.Do(txmark.OutsideTransaction(ctx), func(ctx context.Context, tx optional.Tx) error {
 		if err := readDead(ctx); err != nil {
 			return err
@@ -195,7 +197,7 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 	return err
 }
 
-// latestFailures returns the latest failure of each message, most recent first.
+// latestFailures returns the latest failure of each message, most recent first. It sorts all in place.
 //
 // A message can appear twice, with a failure count and with expired leases, but must be counted once.
 func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {

@@ -19,9 +19,9 @@ import (
 )
 
 // This file implements ForgetProcessed, with which an operator prepares to rebuild a projection. It deletes a
-// consumer's inbox rows in pages, but keeps those of marked messages. A mark, attached to a stored row, records
-// that a message was canceled or erased, and such a message must stay a duplicate. The guard, in
-// operator_forget_guard.go, checks that the consumer is paused or stopped.
+// consumer's inbox rows, which are its deduplication records, one page (or chunk) per transaction. It keeps those of
+// marked messages. A mark, attached to a stored row, records that a message was canceled or erased, and such a message
+// must stay a duplicate. The guard, in operator_forget_guard.go, checks that the consumer is paused or stopped.
 
 // forgetPageSize is the number of inbox rows that one transaction of ForgetProcessed examines.
 const forgetPageSize = 1000
@@ -124,6 +124,7 @@ func (f *forgetter) run(ctx context.Context) error {
 		return errProcessedMeanwhile
 	}
 
+	// The consumer may have been resumed or started since the check before the last page.
 	if err := guard.awaitPausedOrStopped(ctx); err != nil {
 		return err
 	}
@@ -236,14 +237,15 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 			}
 		}
 
-		// The stored rows of processed messages go too. If one remained and were erased later, its mark would have
-		// no inbox row, and the erased message would not be skipped.
+		// Delete the messages' processed rows in inbox_stored. If one remained and were erased later, its mark would
+		// have no inbox row, and the erased message would not be skipped.
 		if len(seqs) > 0 {
 			if _, err := tx.forget.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
 				return err
 			}
 		}
 
+		// delete_inbox deletes the inbox rows of the listed messages, if they are processed.
 		list := messageList(keys)
 		if _, err := tx.forget.Exec(ctx, "delete_inbox", list); err != nil {
 			return err
@@ -262,6 +264,8 @@ func (tx forgetTx) readAndLockPage(ctx context.Context, consumer, after string) 
 	originalsQueue := consumer + rowformat.OriginalSuffix(firstEdit)
 	args := []any{consumer, after, forgetPageSize, originalsQueue}
 
+	// The statement returns inbox rows of every state, in any order. leased is 1 if the inbox row or the message's
+	// stored row has a lease that has not expired.
 	err = tx.forget.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
@@ -314,6 +318,7 @@ func (tx forgetTx) lockAndFindMarked(ctx context.Context, messages []forgetRow) 
 		return nil, err
 	}
 
+	// The statement returns each row that has a mark, with the time of its cancellation or NULL, and 1 if it is erased.
 	return marked, tx.cancel.Each(ctx, "marks", args, func(scan sqlrun.Scan) error {
 		var seq, erased int64
 		var canceled storage.Time
@@ -351,6 +356,8 @@ func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match fu
 // awaitWriters waits for the open transactions that have written to the inbox table. A running handler's inbox row is
 // invisible until it commits, so the pages would miss it. Transactions that start later are ignored, because other
 // consumers can keep starting them.
+//
+// A dialect needs the statement listWriters only if its query for a page does not itself wait for uncommitted rows.
 func (f *forgetter) awaitWriters(ctx context.Context) error {
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {

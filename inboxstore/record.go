@@ -123,6 +123,7 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 // calls Bury directly, the row is not marked as coming from a broker, so a replay delivers it
 // regardless of topic.
 func newDeadRecord(d inbox.Dead, opts callOptions) *record {
+	// A direct call has no stages that supply the UUID, and inbox.Dead has no field for it.
 	if opts.calledDirectly {
 		opts.UUID = d.MessageID
 	}
@@ -225,7 +226,7 @@ func (r *record) edit(e Edit) {
 // displayedMessage returns the message of a row for display to operators. Its UUID is set to the row's
 // message ID, which operators search by. A payload that was not loaded stays nil.
 func displayedMessage(queue, id string, payload []byte, metadata string) *message.Message {
-	msg, _ := rowformat.Parse(queue, id, payload, metadata)
+	msg, _ := rowformat.Parse(queue, id, payload, metadata) // the origin is not displayed
 	msg.UUID = id
 	if payload == nil {
 		msg.Payload = nil
@@ -298,7 +299,7 @@ func (r *record) asCopy() ident.Copy {
 }
 
 // compare decides whether r may replace the stored row known, which may be nil, or whether that row stays. If they
-// are different messages (Apart), r needs a separate row, and the error says why: [delivery.ErrSecondPayload] if r is
+// are different messages, the verdict is SeparateRow, and the error says why: [delivery.ErrSecondPayload] if r is
 // another payload under the same ID, and otherwise [delivery.ErrIDTaken]. A direct call always replaces the row,
 // because its caller cannot choose another ID.
 func (r *record) compare(known *record) (ident.Verdict, error) {
@@ -350,8 +351,9 @@ func (r *record) requireSafeToAck(known *record) error {
 	return delivery.ErrRowLeased
 }
 
-// requireCountable returns an error if the failure of r must not be counted, because r is an unchanged copy of
-// the retrying message known; see [delivery.Details.BrokerMessage]. known may be nil.
+// requireCountable returns an error if the failure of r must not be counted, because r is an unchanged copy of the
+// retrying message known, whose retries count the attempts; see [delivery.Details.BrokerMessage]. The error is
+// [delivery.ErrAlreadyStored] if r can be acked, and otherwise that of requireSafeToAck. known may be nil.
 func (r *record) requireCountable(known *record) error {
 	if !r.isUnchanged(known) || known.state == storedDead {
 		return nil

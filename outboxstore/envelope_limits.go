@@ -85,6 +85,7 @@ func (l limits) validateEnvelopes(envelopes []Envelope) error {
 	return errors.Join(errs...)
 }
 
+// envelopeErrors returns an error for each invalid field of e.
 func (l limits) envelopeErrors(e *Envelope) (errs []error) {
 	invalid := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...))
@@ -133,7 +134,7 @@ func (l limits) envelopeErrors(e *Envelope) (errs []error) {
 		invalid("Message.Metadata %s", fault)
 	}
 
-	// DueAt takes precedence over a delay, so an invalid delay matters only without it.
+	// DueAt takes precedence over a delay in the message's metadata, so an invalid delay matters only without DueAt.
 	if _, valid := parseDelay(e.Message); !valid && e.DueAt.IsZero() {
 		invalid("Message.Metadata at key %q must be an RFC 3339 time with a time zone and a year up to 9999, got %q; correct the delay, or remove the key",
 			delayedUntilKey, inbox.Clean(e.Message.Metadata[delayedUntilKey], 64))

@@ -77,7 +77,8 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	publishCtx, abortPublishing := context.WithCancel(context.WithoutCancel(ctx))
 	defer abortPublishing()
 
-	// Writes ignore ordinary cancellation. This context ends them if the database does not respond.
+	// The writes of publish results must outlast ctx. They are canceled through r.writeDeadline instead, which
+	// abortTimer below cancels if the database does not respond.
 	writeDeadline, abortWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer abortWrites()
 	r.writeDeadline = writeDeadline
@@ -94,7 +95,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	var background sync.WaitGroup
 	background.Go(func() { r.writeOutcomes(maintenanceCtx) })
 	background.Go(func() { r.renewLeases(maintenanceCtx) })
-	if !f.servesInbox() {
+	if !f.servesInbox() { // the inbox's subscriber applies the pauses of consumers itself
 		background.Go(func() { r.watchPauses(claimCtx) })
 	}
 	if standalone && f.isSQLOutbox { // a router checks its own database

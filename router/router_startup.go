@@ -247,20 +247,20 @@ func (r *Router) warnOfUnreadableDependencies(ctx context.Context) {
 	logline.IfUnreadable(r.logger, backend.Of(work).InspectSocket(ctx),
 		"A half-open database connection fails readiness, but is not closed.")
 
-	_, err = introspect.BelongsTo(sampleTx, nil)
+	_, err = introspect.BelongsTo(sampleTx, nil) // only the read of the transaction matters, so no pool is given
 	logline.IfUnreadable(r.logger, err,
 		"Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 
 	logline.IfUnreadable(r.logger, introspect.CheckContexts(),
 		"A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
 
-	// The listener for notifications logs this warning itself if it cannot read the driver, but that can be too late to
-	// fail the startup. Check the driver here only if Config.Strict rejects the warning.
+	// The listener for notifications logs logline.Unreadable itself if it cannot read the driver, but that can be too
+	// late to fail the startup. Check the driver here only if Config.Strict rejects the warning.
 	if logline.Unreadable.Rejected(r.logger) {
 		backend.Of(work).Notifier().CheckDriver(ctx, r.logger)
 	}
 
-	// Only the MySQL dialect and its copies are stepwise.
+	// Stepwise is true only for the MySQL dialect and its copies, so it identifies a MySQL database.
 	if work.Dialect().Stepwise() {
 		logline.IfUnreadable(r.logger, r.provokeMySQLError(ctx),
 			"MySQL error numbers are parsed from the error text. If that fails, mysqluow assumes that the transaction was rolled back.")
@@ -278,9 +278,8 @@ func (r *Router) provokeMySQLError(ctx context.Context) error {
 	return rows.Close()
 }
 
-// countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
-//
-// The last of them calls finishStartup; see guard.Subscribe. Without any handler, the plugin must do so itself.
+// countHandlers is a Watermill plugin that stores the number of handlers that subscribe at startup. guard.Subscribe
+// calls finishStartup when that many have subscribed. Without any handler, the plugin must do so itself.
 func (r *Router) countHandlers(embedded *message.Router) error {
 	r.startupHandlers = int64(len(embedded.Handlers()))
 	if r.startupHandlers == 0 {

@@ -33,7 +33,7 @@ type subscription struct {
 	storedIn <-chan *message.Message // from the inbox; nil unless plan.receivesStored
 	out      chan *message.Message   // to Watermill, which runs the handler
 
-	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed by its Done.
+	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed when that rescue ends.
 	rescueDone      atomic.Pointer[chan struct{}]
 	canStore        bool          // the inbox can store and deliver the broker's messages
 	prepared        chan struct{} // closed once canStore is set
@@ -87,7 +87,7 @@ func (s *subscription) run(ctx context.Context) {
 	}
 	close(s.out)
 	close(s.stopped)
-	r.pumps.Done()
+	r.pumps.Done() // Run waits for r.pumps before it closes the subscribers
 
 	if subscriberCommits {
 		<-r.closingSubscribers
@@ -102,6 +102,7 @@ func (s *subscription) run(ctx context.Context) {
 	s.requeueUntilClosed(s.in)
 	s.cancel()
 
+	// The router can outlive this handler, so let the handler's function be garbage collected.
 	r.replaceSubscriberToClose(s.subscriber, s.request.spec.subscriber())
 	s.releaseHandlerFunction()
 }
@@ -115,6 +116,8 @@ func (s *subscription) stopAndAwaitHandlers() (settledInTime bool) {
 	timeout := time.After(r.cfg.CloseTimeout)
 	s.finishRescue()
 	r.health.removeBroker(s.brokerCheck)
+
+	// Deliveries that are waiting, such as for the end of a pause, watch s.ending and stop waiting.
 	close(s.ending)
 
 	// Stored messages that are still on their way to the handler return to the inbox.
@@ -124,7 +127,7 @@ func (s *subscription) stopAndAwaitHandlers() (settledInTime bool) {
 	}
 
 	settledInTime = s.awaitSettled(timeout)
-	close(s.handlersAwaited)
+	close(s.handlersAwaited) // other subscriptions wait for this in awaitKafkaHandlers
 
 	// Canceling a Kafka subscription makes it leave its consumer group. That starts a rebalance, which would cancel
 	// the router's other Kafka handlers, so wait for them first. If awaitSettled has timed out, no time is left, and
@@ -138,7 +141,7 @@ func (s *subscription) stopAndAwaitHandlers() (settledInTime bool) {
 }
 
 // interruptContext returns the context that is canceled when the router stops waiting for running handlers. A
-// subscriber watches it, so that it adds no grace period of its own after that. It implements
+// subscriber watches that context, so that it does not wait longer than the router. The method implements
 // [transport.Handshake.Interrupt].
 func (s *subscription) interruptContext() context.Context { return s.ctx }
 
@@ -166,7 +169,7 @@ func (s *subscription) pump(ctx context.Context) {
 		s.awaitStrictStartup()
 	})
 
-	// A nil channel disables its case. Stored messages are received only once delivery is allowed.
+	// A nil channel disables its case. Once delivery is allowed, pendingStart becomes nil and stored is set.
 	pendingStart := s.deliveryAllowed
 	var stored <-chan *message.Message
 
@@ -323,7 +326,8 @@ func (s *subscription) requeueUntilClosed(in <-chan *message.Message) {
 	close(s.subscriberDrained)
 
 	// If the router has disconnected watermill-amqp to requeue a message, the subscriber reconnects
-	// even after Close, and the new connection would stay open.
+	// even after Close, and the new connection would stay open. AwaitReconnect is set for that subscriber. Its time
+	// limit lies within the half of the close timeout for which Run waits for the subscriptions.
 	if awaitReconnect := s.plan.transport.AwaitReconnect; awaitReconnect != nil {
 		awaitReconnect(s.router.cfg.CloseTimeout / 4)
 	}

@@ -55,15 +55,15 @@ func (p *Publisher) classifyErrors(publications []publication) []error {
 // classifyFailure returns pub.err with its class. checkOutage pings the cluster, and returns an error if no broker
 // responds.
 //
-// Whenever classifyFailure finds or assumes an outage, the client gets all configured addresses again; see
-// [seedSelector].
+// The client can be limited to one of its configured addresses; see [seedSelector]. A failed ping lifts that limit, and
+// classifyFailure lifts it if it assumes an outage without a ping.
 func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) error {
 	err := pub.err
 	if isClassified(err) {
 		return err
 	}
 
-	// The next case would reject this record too. This one only adds the likely cause to the error.
+	// isBatchRejection matches InvalidRecord too. This check only adds the likely cause to the error.
 	if errors.Is(err, kerr.InvalidRecord) && pub.record.Key == nil {
 		return outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
 	}

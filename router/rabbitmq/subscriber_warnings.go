@@ -190,7 +190,7 @@ func (q *subscription) warnOfSettings() {
 	// delivery limit puts it at the end instead, and a queue that delays retries delivers later messages meanwhile.
 	ordered := q.deliversOneAtATime() || q.ordersByKey()
 
-	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])
+	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"]) // 0 if it is not set
 	unlimitedDeliveries := limit < 0
 	if ordered && unlimitedDeliveries {
 		logUnlimitedReorders.Log(q.riskLogger, q.logFields())

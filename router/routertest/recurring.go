@@ -11,7 +11,7 @@ import (
 // at now to the outbox, and returns the time of the next tick.
 type schedule struct {
 	send     func(ctx context.Context, now time.Time) (next time.Time, err error)
-	nextTick int64 // the next tick on the harness's clock; 0 at first, so the first round calls send
+	nextTick int64 // the next tick on the harness's clock; 0 at first, so the first sendTicks calls send
 }
 
 // AdoptSchedule registers a recurring message. The router calls it instead of starting the schedule's worker, so

@@ -24,8 +24,8 @@ func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) boo
 	return false
 }
 
-// SleepForElapsed sleeps for as long as the work that started at began has taken, so that a loop works at most half of the
-// time. SQLite has a single writer, so a purge without delays between its chunks would starve other writers.
+// SleepForElapsed sleeps for as long as the work that started at began has taken, so that a loop works at most half of
+// the time. SQLite has a single writer, so a purge without delays between its chunks would starve other writers.
 func SleepForElapsed(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(began)) }
 
 // SleepAfterConflict sleeps before the retry of a transaction that had a conflict, and returns false if ctx is canceled

@@ -50,8 +50,8 @@ func OptionsOf(msg *message.Message) Options {
 	return RowOptionsOf(msg)
 }
 
-// CopyOptions gives the message to the options of from, for which it stands in. The options keep their source: those of
-// a row go into the context of to, so that [RowOptionsOf] still finds them.
+// CopyOptions copies the result of [OptionsOf] from one message to another that replaces it. The options keep their
+// source: those of a row go into the new message's context, so that [RowOptionsOf] still finds them.
 func CopyOptions(to, from *message.Message) {
 	if o := attachmentOf(from).loadOptions(); o != nil {
 		SetOptions(to, *o)
@@ -122,6 +122,8 @@ func attach(msg *message.Message) *attachment {
 // attachmentOf returns the attachment of msg, or nil.
 func attachmentOf(msg *message.Message) *attachment {
 	found, _ := attachments.Load(msg.Acked())
+
+	// The attachment under this channel can belong to another message, such as a shallow copy.
 	if a, _ := found.(*attachment); a != nil && a.owner.Value() == msg {
 		return a
 	}

@@ -23,11 +23,11 @@ type Source struct {
 	// Erased is set if one of these outbox messages is already erased. Its payload is gone, so its copies cannot be
 	// verified by comparing payloads.
 	Erased bool
-	// IDIsShared is set by Load if the outbox also has the ID for a message that is not the tenant's.
+	// IDIsShared is set by LoadShared if the outbox also has the ID for a message that is not the tenant's.
 	IDIsShared bool
 
 	hasUniqueID bool                                // the ID is a UUID or a ULID
-	readShared  func(context.Context) (bool, error) // nil after Load
+	readShared  func(context.Context) (bool, error) // nil after LoadShared
 	contents    []sourceContent                     // of the messages that are not erased
 }
 
@@ -36,8 +36,8 @@ type Source struct {
 var uniqueIDPattern = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
 
 // NewSource returns a Source for the message ID id, without any messages yet. readShared queries the outbox for the
-// value of [Source.IDIsShared]. That costs a query per ID, so it is left to [Source.LoadShared], which the inbox calls only
-// for the IDs that it has too.
+// value of [Source.IDIsShared]. That costs a query per ID, so it is left to [Source.LoadShared], which the inbox calls
+// only for the IDs that it has too.
 func NewSource(id string, readShared func(context.Context) (bool, error)) *Source {
 	return &Source{hasUniqueID: uniqueIDPattern.MatchString(id), readShared: readShared}
 }
@@ -52,11 +52,11 @@ func NewSource(id string, readShared func(context.Context) (bool, error)) *Sourc
 // must have it only for this tenant.
 func (s *Source) IdentifiesCopy() bool { return !s.IDIsShared && s.hasUniqueID }
 
-// LoadShared queries the outbox and sets Shared, on which Matches and IdentifiesCopy depend. After one success, further
-// calls do nothing. s may be nil, which stands for an ID that the tenant's outbox messages do not have.
+// LoadShared queries the outbox and sets IDIsShared, on which Matches and IdentifiesCopy depend. After one success,
+// further calls do nothing. s may be nil, which stands for an ID that the tenant's outbox messages lack.
 //
-// Call Load before the inbox's transaction begins. The query runs in the outbox's unit of work, which need not be
-// the inbox's. Within that transaction, it could need a second connection while the first is still held.
+// Call LoadShared before the inbox's transaction begins. The query runs in the outbox's unit of work, which need not be
+// the inbox's. Within the inbox's transaction, the query could need a second connection while the first is still held.
 func (s *Source) LoadShared(ctx context.Context) (err error) {
 	if s == nil || s.readShared == nil {
 		return nil

@@ -48,7 +48,7 @@ func newTopicFilter(only, except []string) TopicFilter {
 	})
 
 	// "*" makes the other patterns in only redundant. Without exceptions, this result is the zero value, which is
-	// how All recognizes it.
+	// how SelectsAll recognizes it.
 	if slices.Contains(only, "*") {
 		return TopicFilter{except: joinPatterns(except)}
 	}
@@ -156,7 +156,7 @@ func (f TopicFilter) Intersect(g TopicFilter) TopicFilter {
 }
 
 // ReplicaGroup returns a name that the forwarders with the same filter share. Replicas of different releases
-// compare it, so its format must not change.
+// compare it, so its format must not change, even if the type or its fields are renamed.
 func (f TopicFilter) ReplicaGroup() string {
 	const format = "storage.TopicFilter{limited:%t, only:%q, except:%q, fault:%q}"
 	return fmt.Sprintf(format, f.limited, f.only, f.except, f.problem)

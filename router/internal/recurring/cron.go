@@ -32,7 +32,8 @@ const (
 	weekday
 )
 
-// fieldSpecs describes the valid values of each field, by position.
+// fieldSpecs describes the valid values of each field, by position. Both 0 and 7 are Sunday. "L" is the last day of the
+// month, "5L" its last Friday, and "5#2" its second Friday.
 var fieldSpecs = [...]struct {
 	name     string
 	min, max int
@@ -51,7 +52,7 @@ var (
 	termForm = regexp.MustCompile(`^(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?$`)
 	// gronx converts SUN to 0, and would then reject a range such as FRI-SUN.
 	untilSunday = regexp.MustCompile(`\b([1-6])-0\b`)
-	// shortenNames replaces these names with the three-letter forms that gronx knows.
+	// gronx knows only the three-letter forms of these names; see shortenNames.
 	fullName = regexp.MustCompile(`(?i)\b(?:(sun|mon|fri)day|(tue)sday|(wed)nesday|(thu)rsday|(sat)urday|` +
 		`(jan)uary|(feb)ruary|(mar)ch|(apr)il|(jun)e|(jul)y|(aug)ust|(sep)tember|(oct)ober|(nov|dec)ember)\b`)
 	// gronx would read "MON" as January, and "JAN" as Monday or as the minute 1.
@@ -194,6 +195,7 @@ func validTerm(field int, term string) bool {
 		return n
 	}
 
+	// The groups of termForm are those of "from-to/step", and each can be missing.
 	from := number(parts[1], f.min)
 	to := number(parts[2], f.max)
 	step := number(parts[3], 1)

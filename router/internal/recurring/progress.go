@@ -21,9 +21,9 @@ type Store interface {
 	progress(ctx context.Context, name string) (now, done time.Time, err error)
 	// initProgress sets a progress, unless it has been started.
 	initProgress(ctx context.Context, name string, done time.Time) error
-	// advance sets the progress of all names to the tick last, and calls fn in the same transaction. It does
-	// nothing and returns false if any of them has already reached the tick first. Of several replicas that find
-	// the same ticks due, only one therefore calls fn, which appends them to the outbox.
+	// advance records that the ticks from first to last are done. It sets the progress of all names to last, and calls
+	// fn in the same transaction. It does nothing and returns false if any progress is already at or after first. Of
+	// several replicas that find the same ticks due, only one therefore calls fn, which appends them to the outbox.
 	advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error)
 	// definitions returns how each service defines a schedule. It returns [errors.ErrUnsupported] if
 	// the store cannot hold definitions.
@@ -40,8 +40,8 @@ func InTables(work *uow.UnitOfWork) Store {
 	}
 }
 
-// tableStore is the [Store] in a SQL database. Each table can be missing separately, because the second one
-// belongs to a later migration.
+// tableStore is the [Store] in a SQL database. The table of definitions belongs to a later migration than the table
+// of progress, so each is a separate optional feature.
 type tableStore struct{ schedules, recurring *optional.Feature }
 
 // progress reads one row with the database's time and done_until. The latter is NULL, which becomes the zero time,
@@ -111,6 +111,7 @@ func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
 	return d, err
 }
 
+// saveDefinition inserts or replaces the row of the schedule and d.progressName in outbox_messages_recurring.
 func (t tableStore) saveDefinition(ctx context.Context, schedule string, d definition) error {
 	var since any // NULL if the expression has never changed
 	if !d.changedAt.IsZero() {

@@ -57,7 +57,7 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 		// The help says that 0 selects the flag's default. The library would replace a 0 with its own default, which
 		// may differ from the one in the help.
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
-			_ = flag.Value.Set(flag.DefValue)
+			_ = flag.Value.Set(flag.DefValue) // a flag's own default always parses
 		}
 	})
 
@@ -75,6 +75,7 @@ func loadFlag(app *cli.App, flags *pflag.FlagSet, flag *pflag.Flag, fromFile fil
 		source := variable
 		value = unquote(app.Getenv(variable))
 		if value == "" {
+			// The source is the subject of an error's sentence, as in "batch in FILE, line 3, is invalid".
 			source = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, fromFile.line)
 			value = fromFile.value
 		}

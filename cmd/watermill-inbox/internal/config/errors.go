@@ -52,7 +52,8 @@ func flagForField(flags *pflag.FlagSet, field string) *pflag.Flag {
 	structName := parts[1]
 	fieldName := parts[2]
 
-	// Most flags are named after their field, as --drain-timeout is after DrainTimeout.
+	// Most flags are named after their field, as --drain-timeout is after DrainTimeout. The exceptions are the table
+	// names, such as --table-inbox for Names.Inbox, and --amqp-url for AmqpURI.
 	name := strings.ToLower(wordBoundary.ReplaceAllString(fieldName, "$1-$2"))
 	switch {
 	case structName == "Names" && name != "schema":

@@ -46,6 +46,7 @@ type amendmentSelection struct {
 	consumerOrTopic string // the consumer or topic of the IDs; empty if the user gave none
 }
 
+// addFlags adds --id, and --consumer or --topic. The latter counts its uses, so that parse can reject a repetition.
 func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
 	cmd.Flags().Var(
@@ -164,8 +165,8 @@ func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore)
 // all consumers or topics that have the ID. If t.consumerOrTopic is empty and there is exactly one, it also sets
 // t.consumerOrTopic.
 //
-// Find can return several findings for one name. loadFinding takes one with the state prefer, or else the first. After
-// a change, the caller passes the state that the store reported, so that the description agrees with the result.
+// One consumer or topic can have several findings. loadFinding takes one with the state prefer, or else the first.
+// After a change, the caller passes the state that the store reported, so that the description agrees with the result.
 func (t *amendmentTarget) loadFinding(
 	ctx context.Context, store controlStore, prefer inbox.State,
 ) (names []string, err error) {
