@@ -92,16 +92,16 @@ func (s *sqlFailures) increment(
 	escape escapeFunc,
 ) (attempts int, err error) {
 	// A delivery that was counted before its handler ran only adds its error.
-	increment := 1
+	addedAttempts := 1
 	if f.Counted {
-		increment = 0
+		addedAttempts = 0
 	}
 
 	// The upsert runs first, because its row lock makes
 	// concurrent deliveries of the message record their failures one at a time.
 	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
 	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
-	args := []any{f.Consumer, f.MessageID, topic, lastError, increment}
+	args := []any{f.Consumer, f.MessageID, topic, lastError, addedAttempts}
 	if _, err := s.db.Row(ctx, stmtUpsertFailureCount, args, &attempts); err != nil {
 		return 0, err
 	}
@@ -154,15 +154,15 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).RetainFirstCount)
 }
 
-// uncount takes back a provisional count, in a separate transaction. With keepRecord, a count of 1 stays, because it
+// uncount takes back a provisional count, in a separate transaction. With retainFirstCount, a count of 1 stays, because it
 // records the failure of an earlier delivery whose message is already stored.
-func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, keepRecord bool) error {
+func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, retainFirstCount bool) error {
 	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
 		if err != nil {
 			return err
 		}
-		if n != 0 || keepRecord {
+		if n != 0 || retainFirstCount {
 			return nil
 		}
 
@@ -293,7 +293,8 @@ func (s *sqlFailures) recordDeath(ctx context.Context, r *record, escape escapeF
 	// AfterCommit cannot fail, because the transaction is the store's own.
 	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) })
 
-	return s.addAttempt(ctx, r.key, escape(r.lastError.String), r.attempts, nil)
+	var always func(context.Context, optional.Tx) (bool, error) // nil, so addAttempt checks no condition
+	return s.addAttempt(ctx, r.key, escape(r.lastError.String), r.attempts, always)
 }
 
 // addAttempt writes a history entry, unless the delivery in ctx has already written it. A delivery
@@ -348,12 +349,12 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 	}
 
 	err = s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		c, err := s.facts.readMessageRows(ctx, tx, consumer, id)
+		rows, err := s.facts.readMessageRows(ctx, tx, consumer, id)
 		if err != nil {
 			return err
 		}
 
-		if row := c.currentRow(); row != nil && row.Erased {
+		if row := rows.currentRow(); row != nil && row.Erased {
 			return inbox.ErrInFlight
 		}
 		return nil
@@ -372,8 +373,8 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 // ID, and the erasure of one must not keep their failures from being counted.
 func needsErasureCheck(ctx context.Context, consumer, id string, opts callOptions) bool {
 	idMayChange := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID
-	shared := idMayChange && deliveryClaim(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
-	return !opts.CountsInAdvance && !shared
+	idMayBeShared := idMayChange && deliveryClaim(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	return !opts.CountsInAdvance && !idMayBeShared
 }
 
 // mayHaveBacklogKey reports whether f is the failure of a message that may be part of a paused backlog, which is a row

@@ -74,16 +74,17 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 
 	// The forwarder limits the time of an accepted message. A retry has a limit only if its broker had an
 	// ack deadline. That limit starts below, once the retry has a worker.
-	limit := d.timeout
+	timeLimit := d.timeout
 	var cancelRetry context.CancelFunc
 	if rowformat.IsRetryQueue(d.queue) && origin.AckDeadlineMillis > 0 {
-		limit = max(limit, time.Duration(origin.AckDeadlineMillis)*time.Millisecond)
+		timeLimit = max(timeLimit, time.Duration(origin.AckDeadlineMillis)*time.Millisecond)
 		ctx, cancelRetry = context.WithCancel(ctx)
 		defer cancelRetry()
 	}
 
 	claim, state := d.registerDelivery(ctx, msg, row, origin)
-	if claim.inRetryQueue && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
+	isBrokerRetry := claim.inRetryQueue && state.Stored.Broker
+	if isBrokerRetry && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
 	}
 
@@ -148,14 +149,14 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	waited := time.Since(queued)
 	if cancelRetry != nil { // a retry's limit begins now
 		waited = 0
-		state.Stored.Deadline = time.Now().Add(limit)
-		limitTimer := time.AfterFunc(limit, cancelRetry)
+		state.Stored.Deadline = time.Now().Add(timeLimit)
+		limitTimer := time.AfterFunc(timeLimit, cancelRetry)
 		defer limitTimer.Stop()
 	}
 
 	state.Stored.TimedOut = func() bool {
 		totalWait := waited + time.Duration(state.Stored.InFlightWait.Load())
-		hadFullTime := totalWait < limit/10
+		hadFullTime := totalWait < timeLimit/10
 		return hadFullTime && ctx.Err() != nil && d.subscriptionCtx.Err() == nil
 	}
 
@@ -172,14 +173,14 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	}
 
 	acked := d.awaitAck(ctx, msg)
-	started := watched.end()
+	handlerStarted := watched.end()
 
 	// Closing firstAckOrNack lifts the limit on concurrent starts; see maxInitialStarts. It is deferred because
 	// finishDelivery must run first: it can learn that starts need no statement, and the waiting deliveries then skip
 	// that statement.
 	defer d.firstAckOrNackOnce.Do(func() { close(d.firstAckOrNack) })
 
-	return d.finishDelivery(ctx, claim, row, acked, started)
+	return d.finishDelivery(ctx, claim, row, acked, handlerStarted)
 }
 
 // finishDelivery returns the error that tells the forwarder what to write for a delivery that has ended:
@@ -195,7 +196,7 @@ func (d *deliverer) finishDelivery(
 	ctx context.Context,
 	claim *rowClaim,
 	row outboxstore.Claimed,
-	acked, started bool,
+	acked, handlerStarted bool,
 ) error {
 	state := claim.state
 
@@ -211,7 +212,7 @@ func (d *deliverer) finishDelivery(
 	case state.Pause.CausedNack.Load():
 		return errPaused
 	case d.subscriptionCtx.Err() != nil:
-		handlerCanceled := started && (ctx.Err() != nil || d.isRouterInterrupted())
+		handlerCanceled := handlerStarted && (ctx.Err() != nil || d.isRouterInterrupted())
 		claim.interrupted.Store(handlerCanceled)
 		return errSubscriptionClosing
 	default:
@@ -237,14 +238,19 @@ func (d *deliverer) registerDelivery(
 	row outboxstore.Claimed,
 	origin rowformat.Origin,
 ) (*rowClaim, *delivery.Delivery) {
-	e := row.Envelope
-	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+	envelope := row.Envelope
+	key := inbox.Key{
+		Consumer:       d.consumer,
+		MessageID:      envelope.Message.UUID,
+		Tenant:         envelope.Tenant,
+		IdempotencyKey: envelope.IdempotencyKey,
+	}
 	claim := &rowClaim{
 		lease:          row.Lease,
 		store:          d.source.store,
 		key:            key,
 		inRetryQueue:   rowformat.IsRetryQueue(d.queue),
-		hasOrderingKey: e.OrderingKey != "",
+		hasOrderingKey: envelope.OrderingKey != "",
 		failedBefore:   row.Rejections > 0,
 		mayHaveCrashed: unexplainedClaims(row) > 0,
 		acked:          msg.Acked(),
@@ -257,8 +263,8 @@ func (d *deliverer) registerDelivery(
 	claim.stored = delivery.Stored{
 		Origin:      origin,
 		Key:         key,
-		Topic:       e.Topic,
-		OrderingKey: e.OrderingKey,
+		Topic:       envelope.Topic,
+		OrderingKey: envelope.OrderingKey,
 		Claim:       claim,
 		IsRetry:     claim.inRetryQueue || row.Attempt > 1,
 		HasFailed:   claim.failedBefore,
@@ -272,7 +278,7 @@ func (d *deliverer) registerDelivery(
 	state := &delivery.Delivery{
 		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
 		Message:  msg,
-		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: e.Message.Metadata},
+		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: envelope.Message.Metadata},
 		Stored:   &claim.stored,
 	}
 
@@ -280,17 +286,17 @@ func (d *deliverer) registerDelivery(
 	d.source.track(claim)
 
 	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata. msg is the
-	// forwarder's copy of e.Message, which middlewares never see, so the snapshot can use e.Message without copying.
+	// forwarder's copy of envelope.Message, which middlewares never see, so the snapshot can use envelope.Message without copying.
 	//
 	// An empty payload has no bytes to change, and is taken from msg: database drivers do not distinguish nil from
 	// empty, and Decode has restored that difference only in msg.
 	if len(msg.Payload) > 0 {
-		state.Original.Payload = e.Message.Payload
+		state.Original.Payload = envelope.Message.Payload
 	}
 
-	// The metadata of e.Message serves too, unless that of msg differs: Decode removes the library's header, and the
+	// The metadata of envelope.Message serves too, unless that of msg differs: Decode removes the library's header, and the
 	// forwarder can add entries such as the content type. Only then is a clone needed.
-	if !maps.Equal(msg.Metadata, e.Message.Metadata) {
+	if !maps.Equal(msg.Metadata, envelope.Message.Metadata) {
 		state.Original.Metadata = maps.Clone(msg.Metadata)
 	}
 
@@ -302,9 +308,9 @@ func (d *deliverer) registerDelivery(
 	if !origin.Broker {
 		// Options hold neither field, because outboxstore.FromMessage fills in both from its arguments. Message must
 		// also be nil so that the options do not keep the message alive.
-		e.Topic = ""
-		e.Message = nil
-		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
+		envelope.Topic = ""
+		envelope.Message = nil
+		delivery.SetRowOptions(msg, delivery.Options{Envelope: envelope, KeyInherited: envelope.IdempotencyKey != ""})
 	}
 
 	return claim, state

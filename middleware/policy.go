@@ -92,8 +92,8 @@ type hiddenPermanentError struct{ error }
 func (u hiddenPermanentError) Is(target error) bool { return errors.Is(u.error, target) }
 
 func (u hiddenPermanentError) As(target any) bool {
-	_, mark := target.(**backoff.PermanentError)
-	return !mark && errors.As(u.error, target)
+	_, seeksPermanent := target.(**backoff.PermanentError)
+	return !seeksPermanent && errors.As(u.error, target)
 }
 
 // RetryPolicy determines what [Attempts] does after a delivery has failed. With the zero value, the

@@ -73,8 +73,8 @@ func closeIfReadOnly(ctx context.Context, pool *watchedPool) (closed bool, err e
 	}
 	defer func() { _ = conn.Close() }()
 
-	const isReadOnly = `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`
-	if err := conn.QueryRowContext(ctx, isReadOnly).Scan(&closed); err != nil {
+	const readOnlyQuery = `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`
+	if err := conn.QueryRowContext(ctx, readOnlyQuery).Scan(&closed); err != nil {
 		conn.discard()
 		return closed, err
 	}

@@ -175,7 +175,7 @@ func (r restartError) Unwrap() error { return r.error }
 // withRestarts calls fn up to maxStatementAttempts times, retrying if a concurrent transaction inserted a conflicting
 // row.
 func withRestarts(fn func() error) error {
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		err := fn()
 		if err == nil {
 			return nil
@@ -187,7 +187,7 @@ func withRestarts(fn func() error) error {
 
 		// At Read Committed, a restart sees the conflicting row. If every try misses it, the transaction must be
 		// reading an older snapshot, and only a new transaction helps.
-		if try == maxStatementAttempts {
+		if attempt == maxStatementAttempts {
 			return fmt.Errorf("%w: %w", errStaleSnapshot, err)
 		}
 	}
@@ -250,7 +250,7 @@ func (r *rowsWithLaterSteps) Next() bool {
 		return true
 	}
 
-	rest := r.runLaterSteps
+	runLaterSteps := r.runLaterSteps
 	r.runLaterSteps = nil
 
 	// The connection is busy until the rows are closed.
@@ -259,7 +259,7 @@ func (r *rowsWithLaterSteps) Next() bool {
 		return false
 	}
 
-	r.err = rest()
+	r.err = runLaterSteps()
 	return false
 }
 

@@ -54,9 +54,9 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 		s := stats()
 
 		// Leave out the lost connections, unless they are the whole pool, because a size of 0 would mean unlimited.
-		if lost := int(g.AbandonedConns.Load()); lost < s.Size {
-			s.Size -= lost
-			s.InUse -= lost
+		if abandoned := int(g.AbandonedConns.Load()); abandoned < s.Size {
+			s.Size -= abandoned
+			s.InUse -= abandoned
 		}
 		return s
 	}

@@ -51,13 +51,13 @@ func (m *member) refreshLagOffsets(ctx context.Context, assigned map[int32]*assi
 	}
 
 	// The lag of a partition without a position counts from its oldest record.
-	var unread []int32
+	var withoutPosition []int32
 	for number := range ends {
 		if m.scheduler.commitPosition(assigned[number].partition).Offset < 0 {
-			unread = append(unread, number)
+			withoutPosition = append(withoutPosition, number)
 		}
 	}
-	oldest, _ := listOffsets(ctx, m.client, m.topic, unread, oldestOffset) // a failure only overstates the lag
+	oldest, _ := listOffsets(ctx, m.client, m.topic, withoutPosition, oldestOffset) // a failure only overstates the lag
 
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -66,9 +66,9 @@ func (c *clock) after(d time.Duration) int64 {
 // nextDueTime returns the next time at which a row becomes due or a throttle's rate allows another start, or end if
 // that is earlier.
 func (c *clock) nextDueTime(end int64) int64 {
-	for _, e := range c.rows {
-		if e.due > c.now {
-			end = min(end, e.due)
+	for _, tracked := range c.rows {
+		if tracked.due > c.now {
+			end = min(end, tracked.due)
 		}
 	}
 
@@ -92,7 +92,7 @@ func (c *clock) advanceTo(ctx context.Context, now int64) error {
 // dueRows returns the unclaimed rows that are due, oldest first.
 func (c *clock) dueRows() []trackedRow {
 	due := slices.Collect(maps.Values(c.rows))
-	due = slices.DeleteFunc(due, func(e trackedRow) bool { return !c.isDue(e) })
+	due = slices.DeleteFunc(due, func(tracked trackedRow) bool { return !c.isDue(tracked) })
 
 	slices.SortFunc(due, func(a, b trackedRow) int {
 		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.table(), b.table()), cmp.Compare(a.seq, b.seq))
@@ -100,10 +100,10 @@ func (c *clock) dueRows() []trackedRow {
 	return due
 }
 
-// isDue reports whether the row of e is unclaimed and due. It uses the row's state at the last sync, because
-// e can be older.
-func (c *clock) isDue(e trackedRow) bool {
-	current, unfinished := c.rows[e.rowID]
+// isDue reports whether the row of tracked is unclaimed and due. It uses the row's state at the last sync, because
+// tracked can be older.
+func (c *clock) isDue(tracked trackedRow) bool {
+	current, unfinished := c.rows[tracked.rowID]
 	return unfinished && !current.leased && current.due <= c.now
 }
 
@@ -124,34 +124,34 @@ func (c *clock) sync(ctx context.Context) error {
 	current := make(map[rowID]trackedRow, len(rows))
 	var moved []row
 	for _, r := range rows {
-		e, known := c.rows[r.rowID]
-		if e.row != r {
+		tracked, known := c.rows[r.rowID]
+		if tracked.row != r {
 			c.rowChanges++
 		}
 
 		// A due_at that this clock has not seen was written by the application or the library.
-		if !known || e.dueAt != r.dueAt {
-			e.due = c.toHarnessTime(r, databaseNow)
+		if !known || tracked.dueAt != r.dueAt {
+			tracked.due = c.toHarnessTime(r, databaseNow)
 		}
-		e.row = r
+		tracked.row = r
 
 		// Make the database agree with this clock. A due row gets the database's current time. A waiting row must stay
 		// at least dueMargin ahead, and gets twice that, so that not every sync has to rewrite it. A leased row
 		// belongs to a running step, and is left alone.
-		isDue := e.due <= c.now
+		isDue := tracked.due <= c.now
 		switch {
 		case r.leased:
 		case isDue && r.dueAt > databaseNow:
-			e.dueAt = databaseNow
+			tracked.dueAt = databaseNow
 		case !isDue && r.dueAt < databaseNow+dueMargin.Microseconds():
-			e.dueAt = databaseNow + 2*dueMargin.Microseconds()
+			tracked.dueAt = databaseNow + 2*dueMargin.Microseconds()
 		}
 
-		current[r.rowID] = e
+		current[r.rowID] = tracked
 
 		// r is the row as it was read, so a difference means that the switch has changed its due_at.
-		if e.row != r {
-			moved = append(moved, e.row)
+		if tracked.row != r {
+			moved = append(moved, tracked.row)
 		}
 	}
 

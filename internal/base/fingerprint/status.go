@@ -83,7 +83,8 @@ func restoreStatusCodes(text []byte, codes []codeCandidate, classify func(text [
 			out = append(out, nonStatusPlaceholder...)
 		}
 
-		shiftCodeOffsets(codes, start, 1, len(out)-start)
+		const placeholderLength = 1
+		shiftCodeOffsets(codes, start, placeholderLength, len(out)-start)
 	}
 
 	if out == nil {

@@ -53,10 +53,10 @@ func (d *Delivery) RecordPauseStop(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	run := partIdentity{msg: msg, uuid: msg.UUID}
-	d.Pause.stoppedParts = slices.DeleteFunc(d.Pause.stoppedParts, func(p partIdentity) bool { return p == run })
+	part := partIdentity{msg: msg, uuid: msg.UUID}
+	d.Pause.stoppedParts = slices.DeleteFunc(d.Pause.stoppedParts, func(p partIdentity) bool { return p == part })
 	if stopped {
-		d.Pause.stoppedParts = append(d.Pause.stoppedParts, run)
+		d.Pause.stoppedParts = append(d.Pause.stoppedParts, part)
 	}
 }
 

@@ -211,7 +211,8 @@ func (w *txWatch) Value(key any) any {
 // other transaction.
 func (w *txWatch) interruptIfSubscriberTx(key, value any) {
 	if !introspect.IsSQLTxKey(key) {
-		key = introspect.SQLTxKey(w.Context, nil)
+		var noAncestor context.Context // search the whole context
+		key = introspect.SQLTxKey(w.Context, noAncestor)
 		if key == nil || !introspect.SameTx(value, w.Context.Value(key)) {
 			return
 		}
@@ -231,14 +232,14 @@ func (w *txWatch) rollBackAndInterrupt(key any, tx rollbacker) {
 	// At the ack deadline, the subscriber cancels the context and ends the transaction itself, so a rollback here could
 	// run concurrently with its own. A database/sql transaction allows that, but a pgx transaction does not. StandardTx
 	// returns nil for the latter, which is rolled back only while the context is not canceled.
-	standard := introspect.StandardTx(tx)
-	safeToRollBack := standard != nil || (tx != nil && w.Err() == nil)
+	standardTx := introspect.StandardTx(tx)
+	safeToRollBack := standardTx != nil || (tx != nil && w.Err() == nil)
 	if safeToRollBack {
 		_ = tx.Rollback() // even a failed rollback leaves the transaction unusable, which is the goal
 	}
 
 	cause := ErrNeedsJoiner
-	if w.owner.OnUse != nil && w.owner.OnUse(standard) {
+	if w.owner.OnUse != nil && w.owner.OnUse(standardTx) {
 		w.owner.txContextKey.Store(key) // later deliveries join the transaction
 		cause = ErrRolledBack
 	}

@@ -104,7 +104,8 @@ func readStatedProperties(config public.Properties, topic string, attempts int, 
 		s.err = cmp.Or(validateProperties("the subscriber's TransportProperties", own), s.err)
 	}
 
-	s.mergeLayer(configuredDepth, config, public.Properties{}, public.Properties{})
+	var noMethods, noneInherited public.Properties
+	s.mergeLayer(configuredDepth, config, noMethods, noneInherited)
 	s.err = cmp.Or(validateProperties("SubscriberConfig.Transport", config), s.err)
 
 	return s
