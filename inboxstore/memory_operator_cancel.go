@@ -196,7 +196,8 @@ func (o *memoryOperator) stateSeenBy(ctx context.Context, change *memoryChange) 
 
 	// A claimed message can still be changed until its delivery starts.
 	notStarted := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
-	state := rows.rowsOfConsumer(change.consumer, change.id, nil).stateIfUnclaimed(notStarted)
+	var noRenames renameTimes // a Memory does not track the rows of former consumer names
+	state := rows.rowsOfConsumer(change.consumer, change.id, noRenames).stateIfUnclaimed(notStarted)
 
 	// The facts omit uncommitted writes, but a transaction must see its own. If it has inserted the inbox row through
 	// Accept, the message is accepted. If it has inserted or fenced the row to handle the message, the message is
@@ -292,8 +293,9 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	retry := o.records.retrying[id]
 	row := o.dedup.rows[id]
 
+	rowIsVisible := row != nil && (row.lockedBy == nil || row.lockedBy == change.conn) // committed, or the caller's own
 	switch {
-	case row != nil && row.isAccepted() && (row.lockedBy == nil || row.lockedBy == change.conn):
+	case rowIsVisible && row.isAccepted():
 		return nil, nil
 	case retry != nil:
 		f := retry.fact(retry.queue, storedPending)
@@ -345,11 +347,11 @@ func (o *memoryOperator) applyChanges() {
 			continue
 		}
 
-		// A due time in the past is replaced with the present.
 		if c.cancel {
 			o.markCanceled(id)
 		} else {
-			o.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
+			dueOrNow := slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare)
+			o.setDue(id, dueOrNow)
 		}
 
 		o.removePendingChange(c)
@@ -410,8 +412,8 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 
 	// Release ends the subscriber's lease, and Unclaim undoes the attempt that the claim has counted. The result is
 	// ignored: the release fails if the message is not claimed, and there is then no lease to end.
-	unclaim := storage.WithOptions(context.Background(), storage.Options{UndoAttempt: true})
-	_, _ = queue.Release(unclaim, []outboxstore.Release{{Lease: row.accepted.lease}})
+	undoAttemptCtx := storage.WithOptions(context.Background(), storage.Options{UndoAttempt: true})
+	_, _ = queue.Release(undoAttemptCtx, []outboxstore.Release{{Lease: row.accepted.lease}})
 
 	// The replacement is built from the queue's copy and not from row.accepted.envelope, because only that copy has
 	// the metadata that Append added, such as the trace context.

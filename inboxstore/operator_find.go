@@ -109,7 +109,8 @@ func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]mes
 
 	// If the lookup's consumer has an inbox row with the key, its dead and retrying messages need no search.
 	if slices.ContainsFunc(holding, func(h messageRef) bool { return h.consumer == l.Consumer }) {
-		return selectHolders(l, holding, nil), nil
+		var noFormer []messageRef
+		return selectHolders(l, holding, noFormer), nil
 	}
 
 	// latest limits how many dead and retrying rows the statement scans. It has no value for "unlimited".

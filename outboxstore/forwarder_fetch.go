@@ -149,7 +149,9 @@ func (r *forwarderRun) planNextClaim() (limit, perKey int, wait time.Duration) {
 		if r.queuedEntries > 0 { // earlier rows are still waiting for a worker
 			return 0, 0, cfg.Poll
 		}
-		return min(outage.Probes, cfg.Batch), 1, 0
+
+		const onePerKey = 1
+		return min(outage.Probes, cfg.Batch), onePerKey, 0
 	}
 
 	room := min(cfg.Batch, r.f.refill.maxLeased-len(r.leased))
@@ -159,7 +161,8 @@ func (r *forwarderRun) planNextClaim() (limit, perKey int, wait time.Duration) {
 
 	// With few ordering keys, give each key a larger share of the claim. Otherwise a key would
 	// spend more time waiting for claims than publishing.
-	return room, max(cfg.PerKey, cfg.Batch/max(1, r.keysInLastClaim)), 0
+	sharePerKey := cfg.Batch / max(1, r.keysInLastClaim)
+	return room, max(cfg.PerKey, sharePerKey), 0
 }
 
 // atByteLimit reports whether the rows that this forwarder has leased add up to BatchBytes, in

@@ -119,5 +119,6 @@ func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
 // usesAcceptedBackoff reports whether the handler receives accepted messages, and retries them on the
 // schedule of Config.Accepted.
 func (p *plan) usesAcceptedBackoff() bool {
-	return p.acceptedBackoff != nil && (p.receivesStored || (p.hasInbox && p.transport.ReadsInbox))
+	receivesAccepted := p.receivesStored || (p.hasInbox && p.transport.ReadsInbox)
+	return receivesAccepted && p.acceptedBackoff != nil
 }

@@ -54,7 +54,8 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 	r.orderingKey = text[:len(fetched.Key)]
 	r.uuid = text[len(fetched.Key):]
 
-	r.metadata = make([]metadataEntry, 0, len(fetched.Headers)-1)
+	otherHeaders := len(fetched.Headers) - 1 // all but the ID header
+	r.metadata = make([]metadataEntry, 0, otherHeaders)
 	for _, h := range fetched.Headers {
 		if h.Key != UUIDHeaderKey {
 			r.metadata = append(r.metadata, cloneEntry(h))

@@ -32,14 +32,14 @@ func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() erro
 
 	var (
 		firstUse  sync.Once
-		measured  bool
+		counted   bool
 		before    delivery.WriteCount
 		beforeErr error
 	)
 	countBefore := func() {
 		// A leased handler has no transaction. It runs at least once, so its own transactions can repeat anyway.
 		if optional.InTransaction(ctx, t.store.UnitOfWork()) {
-			measured = true
+			counted = true
 			before, beforeErr = intakes.CountWrites(ctx)
 		}
 	}
@@ -48,7 +48,7 @@ func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() erro
 	// use as an effect.
 	describeErr := t.effects.InterceptDatabaseUse(func() { firstUse.Do(countBefore) }, describe)
 	firstUse.Do(func() {}) // waits for a count that another goroutine has begun, and prevents a later one
-	if !measured {
+	if !counted {
 		return describeErr
 	}
 

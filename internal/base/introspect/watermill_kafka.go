@@ -49,7 +49,8 @@ func knownKafkaKeyNumber(key, value any) int64 {
 // which is an integer.
 func kafkaValues(ctx context.Context) iter.Seq2[int64, any] {
 	return func(yield func(int64, any) bool) {
-		for _, key := range contextEntries(ctx, nil) {
+		var upToRoot context.Context // no ancestor ends the walk
+		for _, key := range contextEntries(ctx, upToRoot) {
 			k := reflect.ValueOf(key)
 			if !k.CanInt() || !isKafkaKey(key) {
 				continue

@@ -40,7 +40,9 @@ func checkParallel(s message.Subscriber, n int) error {
 // isGoChannel reports whether s is recognized as Watermill's GoChannel, and does not merely have a type of that name.
 func isGoChannel(s message.Subscriber) bool {
 	layers, _ := unwrapLayers([]message.Subscriber{s})
-	t, _ := defaultTraits("", layers)
+
+	const anyTopic = "" // the topic does not affect the name
+	t, _ := defaultTraits(anyTopic, layers)
 	return t.Name == goChannelName
 }
 

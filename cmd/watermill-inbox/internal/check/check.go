@@ -172,7 +172,9 @@ func writeFindings(w io.Writer, findings []Finding) {
 func checkRetention(flags retentionFlags) Finding {
 	processed := time.Duration(*flags.processed)
 	retry := time.Duration(*flags.retryHorizon)
-	if processed == 0 || retry == 0 || processed > retry { // 0 means unlimited retention, or no horizon
+	retainedIndefinitely := processed == 0
+	horizonUnset := retry == 0
+	if retainedIndefinitely || horizonUnset || processed > retry {
 		return pass("retention")
 	}
 

@@ -231,7 +231,9 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 		if err := app.RequireYesOrTerminal(); err != nil {
 			return err
 		}
-		return showEditResult(app, ed, 0)
+
+		const noneChanged = 0
+		return showEditResult(app, ed, noneChanged)
 	}
 
 	if r.edit.Payload != nil {

@@ -55,8 +55,8 @@ func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error
 		}
 
 		next := option.create(names...)
-		if fault := next.Problem(); fault != "" {
-			return outboxstore.TopicFilter{}, cli.Usagef("%s %s", app.Source(option.flag), fault)
+		if problem := next.Problem(); problem != "" {
+			return outboxstore.TopicFilter{}, cli.Usagef("%s %s", app.Source(option.flag), problem)
 		}
 
 		filter = filter.Intersect(next)
