@@ -14,7 +14,7 @@ import (
 // it under a generated ID with that prefix. It may be a separate event, or only a producer's retry, and the
 // library cannot tell which.
 
-// Reused reports whether r is a dead inbox message with a "reused-" ID.
+// Reused reports whether r is a dead inbox message with a "reused-" ID. Only an inbox row has a Queue.
 func (r row) Reused() bool {
 	return r.Queue != "" && r.State == "dead" && rowformat.IsReused(r.MessageID)
 }

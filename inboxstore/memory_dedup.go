@@ -43,7 +43,7 @@ func (d *memoryDedup) storeID() any { return d }
 // accepted message that is not finished.
 type memoryRow struct {
 	key        inbox.Key
-	ids        []identity // the row's keys in memoryDedup.rows
+	ids        []identity // the row's keys in memoryDedup.rows; the message ID comes first
 	recordedAt time.Time
 	lockedBy   uow.Conn        // the open transaction that locks the row, or nil
 	unlocked   chan struct{}   // closed when that transaction ends
@@ -93,6 +93,8 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	if err := m.Validate(); err != nil {
 		return inbox.InFlight, errors.Join(key.Validate(), err)
 	}
+
+	// The queue fences an accepted message that it is delivering, and passes any other key to [memoryDedup.begin].
 	return m.queue.tryBegin(ctx, key)
 }
 
@@ -180,15 +182,15 @@ func (d *memoryDedup) insertOrFind(
 	// Wait if another transaction is erasing the message. The message may have no inbox row to wait for until the
 	// erasure takes effect.
 	for _, c := range d.changes.pending {
-		erasedByOther := c.pendingErasure != nil && c.conn != conn && c.identity() == ids[0]
-		if erasedByOther { // an uncommitted erasure locks the message
+		erasedByOther := c.pendingErasure != nil && c.conn != conn && c.identity() == ids[0] // the message ID
+		if erasedByOther {
 			return nil, inbox.InFlight, c.ended, nil
 		}
 	}
 
-	// row becomes the first match, which is returned as the original. It also decides the outcome, except in the one
-	// case below.
-	var deciding *memoryRow // the row that determines the outcome
+	// row becomes the first match, which is returned as the original. deciding is the row that determines the outcome.
+	// The two differ only if the first match has a lease.
+	var deciding *memoryRow
 	for _, id := range ids {
 		existing, exists := d.rows[id]
 		if !exists {
@@ -205,7 +207,8 @@ func (d *memoryDedup) insertOrFind(
 			deciding = existing
 		} else if row.lease != nil && (existing.lockedBy == nil || existing.lockedBy == conn) {
 			// The message ID matched a row whose handler is still running under a lease and may
-			// fail. The row with the same idempotency key decides the outcome instead.
+			// fail. The row with the same idempotency key decides the outcome instead, unless another
+			// transaction locks it.
 			deciding = existing
 		}
 	}

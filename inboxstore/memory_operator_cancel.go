@@ -199,7 +199,7 @@ func (o *memoryOperator) stateSeenBy(ctx context.Context, change *memoryChange) 
 	var noRenames renameTimes // a Memory does not track the rows of former consumer names
 	state := rows.rowsOfConsumer(change.consumer, change.id, noRenames).stateIfUnclaimed(notStarted)
 
-	// The facts omit uncommitted writes, but a transaction must see its own. If it has inserted the inbox row through
+	// factsLocked omits uncommitted writes, but a transaction must see its own. If it has inserted the inbox row through
 	// Accept, the message is accepted. If it has inserted or fenced the row to handle the message, the message is
 	// processed.
 	row := o.dedup.rows[id]
@@ -304,6 +304,7 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 		return nil, tooLateError(inbox.StateDead)
 	}
 
+	// A message that has left both queues and is not dead counts as processed.
 	return nil, tooLateError(inbox.StateHandled)
 }
 
@@ -319,7 +320,8 @@ func (o *memoryOperator) endChange(change *memoryChange, committed bool) {
 	o.applyChanges()
 }
 
-// removePendingChange removes a pending change and wakes the consumer. The caller holds the lock.
+// removePendingChange removes a pending change, if the list has it. It wakes the transactions that wait for the
+// message, and the consumer's queues, which claim nothing while a change is pending. The caller holds the lock.
 func (o *memoryOperator) removePendingChange(change *memoryChange) {
 	o.changes.pending = slices.DeleteFunc(o.changes.pending, func(c *memoryChange) bool { return c == change })
 	close(change.ended)
@@ -363,9 +365,9 @@ func (o *memoryOperator) applyChanges() {
 	}
 }
 
-// markCanceled cancels a message that has an inbox row. It removes the message from both queues, and deletes its
-// dead row and failure count. The inbox row then counts as processed, so that duplicates are skipped. The caller
-// holds the lock.
+// markCanceled cancels a message whose inbox row Accept or reserveRetryKeys has inserted. It removes the message from
+// both queues, and deletes its dead row and failure count. The inbox row then counts as processed, so that duplicates
+// are skipped. The caller holds the lock.
 func (o *memoryOperator) markCanceled(id identity) {
 	row := o.dedup.rows[id]
 	retry := o.records.retrying[id]
@@ -410,13 +412,14 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 
 	queue := o.queue.byConsumer[id.consumer]
 
-	// Release ends the subscriber's lease, and Unclaim undoes the attempt that the claim has counted. The result is
+	// Release ends the subscriber's lease, and UndoAttempt undoes the attempt that the claim has counted. The result is
 	// ignored: the release fails if the message is not claimed, and there is then no lease to end.
 	undoAttemptCtx := storage.WithOptions(context.Background(), storage.Options{UndoAttempt: true})
 	_, _ = queue.Release(undoAttemptCtx, []outboxstore.Release{{Lease: row.accepted.lease}})
 
 	// The replacement is built from the queue's copy and not from row.accepted.envelope, because only that copy has
-	// the metadata that Append added, such as the trace context.
+	// the metadata that Append added, such as the trace context. If the queue has no copy, there is nothing to
+	// replace.
 	if queued, err := queue.Read(context.Background(), row.accepted.seq); err == nil {
 		queued.Envelope.DueAt = due
 		row.accepted.envelope.DueAt = due

@@ -102,6 +102,7 @@ type messageRef struct{ consumer, id string }
 // an inbox row with it. Dead and retrying messages have no inbox row, so a second statement searches the stored rows
 // for them.
 func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]messageRef, error) {
+	// find_holder selects the inbox rows of all consumers that have the tenant and the key.
 	holding, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {
 		return nil, err
@@ -113,7 +114,8 @@ func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]mes
 		return selectHolders(l, holding, noFormer), nil
 	}
 
-	// latest limits how many dead and retrying rows the statement scans. It has no value for "unlimited".
+	// find_former_holder selects up to 100 dead or retrying messages with the tenant and the key. It recognizes a retry
+	// queue by RetrySuffix. latest limits how many rows it scans, and has no value for "unlimited".
 	latest := l.Latest
 	if latest == 0 {
 		latest = math.MaxInt32

@@ -15,7 +15,7 @@ import (
 
 // A queue reports a lease as lost whenever a write skips its row. This file recognizes the cases in
 // which no other subscriber has claimed the message, so that they are not logged as errors. It
-// affects only the report: the fence and the start check the lease token themselves.
+// affects only the report: the writes that start a handler or fence its message check the lease token themselves.
 
 // noteRenewal records until as the new expiry of the leases that a renewal has extended. err is the renewal's error,
 // which lists the leases that it has skipped. noteRenewal also advances s.untrackedLeaseUntil, the expiry that a
@@ -46,7 +46,7 @@ func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, 
 
 // signalNotRenewed signals the NotRenewed channel of each lease that err lists as lost. A handler in leased mode
 // holds no lock on its row, so this is how its stage learns that the lease may be gone. The send never blocks, and
-// does nothing if no such handler has asked for the channel.
+// does nothing if the channel is nil because no such handler has asked for it.
 func (s *trackedQueue) signalNotRenewed(err error) {
 	var lost *outboxstore.LeaseLostError
 	if !errors.As(err, &lost) {

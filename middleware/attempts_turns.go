@@ -43,7 +43,8 @@ func (t *messageLocks) lock(h *holder) (unlock func(), ok bool) {
 			break
 		}
 
-		// Sleep returns false if the other copy unlocks. All waiting copies then compete for the lock.
+		// The wait ends early if the other copy unlocks, or if the delivery is canceled or ending. After an unlock, all
+		// waiting copies compete for the lock.
 		reachedHoldLimit := timeutil.Sleep(h.ctx, time.Until(h.holdLimit), other.(chan struct{}), h.policy.Ending)
 		if reachedHoldLimit || h.ctx.Err() != nil || h.mustStopWaiting() {
 			return nil, false

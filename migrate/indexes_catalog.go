@@ -43,6 +43,7 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 		wanted += wantedIndexesSQL(d, throttleFile)
 	}
 
+	// missing_indexes compares the wanted indexes with the catalog, and returns a row for each step.
 	err = queryCatalog(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
 		var m indexStep
 		err := scan(&m.builtByOtherSession, &m.tableLocked, &m.table, &m.statement)
@@ -70,6 +71,7 @@ func pendingBuildStatements(ctx context.Context, s querier, d dialect.Dialect) (
 func pendingDropStatements(
 	ctx context.Context, db querier, d dialect.Dialect, version int64,
 ) (statements []string, err error) {
+	// As in pendingIndexSteps, database.sql itself supplies the index of migration 2.
 	indexes := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
@@ -111,8 +113,8 @@ func queryCatalog(
 		return nil
 	}
 
-	// The statement lists the wanted indexes in a subquery, which contains this SQL comment as a placeholder. Despite
-	// its text, the placeholder also receives the indexes for throttling.
+	// The statement lists the wanted indexes in a subquery, which contains this SQL comment as a placeholder for
+	// the indexes of migration 5 and those for throttling.
 	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
 	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {

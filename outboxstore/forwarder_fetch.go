@@ -22,7 +22,7 @@ func (r *forwarderRun) claimLoop(ctx context.Context) {
 
 	idleClaims := 0 // waits since a claim last found rows; the more there are, the later the next poll
 
-	// The first few polls, quickPollCount of them, normally follow each other at short intervals. An inbox queue skips
+	// The first quickPollCount polls normally follow each other at short intervals. An inbox queue (sourcePolls) skips
 	// them at startup, because the inbox runs one shared poll for all of its queues, which wakes this loop.
 	if r.sourcePolls {
 		idleClaims = quickPollCount
@@ -76,8 +76,8 @@ func (r *forwarderRun) claimLoop(ctx context.Context) {
 			r.keysInLastClaim = countOrderingKeys(rows)
 
 			// Most claims resume where the last one stopped, and can miss a backdated row. A notification therefore
-			// starts the timer r.recheckTimer, which causes one extra claim when a search of all rows is due; see
-			// [recheckAfter]. While claims find rows, such searches can be less frequent, so restart a running timer.
+			// starts r.recheckTimer, which causes one extra claim when the next search of all rows is due. A busy
+			// queue can have a longer interval between those searches, so postpone that claim; see [recheckAfter].
 			if wasPending := r.recheckTimer.Stop(); wasPending {
 				r.recheckTimer.Reset(recheckAfter)
 			}
@@ -115,8 +115,8 @@ type refillThresholds struct {
 	minWriteRows int // this many published rows are written without waiting for more
 }
 
-// refillThresholdsFor returns the thresholds for the claim size batch. Every forwarder may hold two claims, so that it
-// can claim one while it publishes the other.
+// refillThresholdsFor returns the thresholds for claims of up to batch rows. Every forwarder may lease two batches, so
+// that it can claim one while it publishes the other.
 //
 // The outbox waits for room for a whole batch and for half a batch of results. Those large
 // steps save statements. An inbox queue claims at half a batch and writes at an eighth, because its shared

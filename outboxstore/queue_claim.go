@@ -117,7 +117,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		return nil, err
 	}
 
-	// The forwarder needs these counts to decide when a row becomes dead.
+	// Set each row's unclassifiedRejections, which the forwarder needs to decide when the row becomes dead.
 	s.retries.loadUnclassifiedCounts(ctx, rows)
 	return rows, nil
 }
@@ -305,5 +305,6 @@ func (q *sqlQueue) applyPlannerSettings(ctx context.Context) error {
 	if !q.sql.hasBeforeClaim {
 		return nil
 	}
+	// before_claim changes only the settings of the transaction, and no rows.
 	return q.db.RunOrDefer(ctx, "before_claim")
 }

@@ -38,8 +38,6 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 }
 
 // validateThrottled rejects the settings that would break a throttled consumer's limits, or have no effect on it.
-//
-// v.Check adds a problem to v if its condition is true.
 func (p *plan) validateThrottled(v *pipeline.Problems) {
 	spec := p.spec
 	cfg := p.spec.cfg

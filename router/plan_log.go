@@ -74,8 +74,8 @@ func (p *plan) logFields() watermill.LogFields {
 		fields["isolation"] = p.isolation.String()
 	}
 
-	// p.ordering cannot express an order per key, so these cases replace it. Records identifies package kafka. The
-	// last case is package rabbitmq.
+	// p.ordering cannot express an order per key, so these cases replace it. The first two are for package kafka,
+	// which sets OrdersRecordsByKey. The last case is for package rabbitmq.
 	switch {
 	case p.transport.OrdersRecordsByKey && p.spec.cfg.OrderingKey != nil:
 		fields["ordering"] = "by_key"

@@ -159,7 +159,10 @@ func (h *handler) endLateStartup() error {
 }
 
 // offerPolicy gives a subscriber the policy for its own warnings, so that Strict and AcceptWarnings apply to them
-// too. It returns nil once the router's Subscribe call has returned. It implements [transport.Handshake.OnPolicy].
+// too. It implements [transport.Handshake.OnPolicy].
+//
+// It returns nil once the router's Subscribe call has returned. A later call comes from another subscription, which a
+// handler has opened with its message's context.
 func (s *subscription) offerPolicy() *logline.Policy {
 	if s.request.returned.Load() {
 		return nil
@@ -178,8 +181,10 @@ func (s *subscription) openEmptyIfStartupWillFail() bool {
 		return false
 	}
 
+	// If s.subscriber is not the router's wrapper, it is still inside Watermill's subscriber decorator; see
+	// bypassWatermillDecorator. inner becomes nil if that decorator cannot be read.
 	inner := s.subscriber
-	if !isConfigured(inner) { // bypassWatermillDecorator has left that decorator in place
+	if !isConfigured(inner) {
 		inner, _ = transport.UnwrapTransformDecorator(inner)
 	}
 
@@ -189,8 +194,8 @@ func (s *subscription) openEmptyIfStartupWillFail() bool {
 	spec.applyWrappers(inner)
 	traits := spec.subscriberTraits()
 
-	// Configure, and so its AcceptWarnings, can also be inside an application's wrapper. full includes those settings,
-	// and serves only to find out which warnings are accepted.
+	// applyWrappers stops at an application's wrapper, which can hide a subscriber that has AcceptWarnings. full
+	// includes those hidden settings, and serves only to find out which warnings are accepted.
 	full := spec
 	for _, layer := range unwrap.Layers(inner) {
 		if c, ok := layer.(*configuredSubscriber); ok {
@@ -241,8 +246,9 @@ func (s *subscription) awaitStrictStartup() {
 	defer cancel()
 	r.awaitStartup(ctx)
 
-	// After the timeout, the handler is about to start. If a warning was already rejected (Failing), finishStartup
-	// fails the startup first. If another goroutine has begun finishStartup (Started), the call waits for its result.
+	// After the timeout, the handler is about to start. If a warning was already rejected, finishStartup fails the
+	// startup first. If StartupEnded is true, another goroutine has begun finishStartup, and this call waits for its
+	// result.
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if timedOut && (r.warningPolicy.WillFailStartup() || r.warningPolicy.StartupEnded()) {
 		r.finishStartup()

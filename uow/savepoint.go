@@ -10,7 +10,7 @@ import (
 
 // This file runs the callback of a nested Do or a Join in a savepoint. If the pool has an ambient database, several
 // goroutines can share the transaction. It then has a session, which locks the connection for each statement and
-// manages all savepoints. The calls of Exclusive below take that lock; without a session, they only call their
+// manages all savepoints. The calls of WithConnLock below take that lock; without a session, they only call their
 // function.
 
 // runInSavepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.
@@ -21,9 +21,10 @@ func (t *tx) runInSavepoint(ctx context.Context, fn func(context.Context) error)
 		return err
 	}
 
-	// In a shared transaction, Loan.End ends one handler's use of it, possibly while another goroutine of that handler
-	// is here. End sets ended and then reads openSavepoints. This function counts its savepoint and then reads ended,
-	// so at least one of them notices the other. Otherwise the savepoint could include the next handler's writes.
+	// Several handlers can use one transaction in turn. [Loan.End] ends a handler's turn, possibly while a goroutine of
+	// that handler is here. The savepoint must not include the next handler's writes, so the order matters. End sets
+	// ended and then reads openSavepoints, whereas this function increments openSavepoints and then reads ended. Either
+	// End sees the savepoint and fails, or this function sees ended and fails.
 	//
 	// The first savepoint of a joined transaction is that of Join itself. It is the outermost one, which contains every
 	// call, and the session ends with it.
@@ -42,6 +43,7 @@ func (t *tx) runInSavepoint(ctx context.Context, fn func(context.Context) error)
 	returned := false
 	defer func() {
 		if !returned { // fn has panicked or called runtime.Goexit
+			// There is no error to return. A failed rollback is recorded in t, and prevents the commit.
 			_ = sp.rollBackAndRecord(ctx)
 		}
 	}()
@@ -147,7 +149,7 @@ func (sp savepoint) rollBackAndRecord(ctx context.Context) error {
 			t.brokenErr = err
 			if t.joined {
 				// The savepoint's writes could not be undone, so roll back the whole transaction before
-				// its owner can commit them.
+				// its owner can commit them. The caller gets the first error, whether or not this succeeds.
 				_ = t.conn.Rollback(ctx)
 			}
 		})

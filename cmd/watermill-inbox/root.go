@@ -58,8 +58,8 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 //
 // cleanArguments first removes stray characters: the carriage returns and byte order marks that come with text from a
 // file. It leaves them in selectors, the arguments that are compared with stored data, because a stored value can have
-// them too. Check rejects such a selector unless the database has that value. Check needs the connection string, so
-// execute extends root.PersistentPreRunE to call it after the settings are loaded.
+// them too. [messages.Selector.Check] rejects such a selector unless the database has that value. Check needs the
+// connection string, so execute extends root.PersistentPreRunE to call it after the settings are loaded.
 func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []string) (*cobra.Command, error) {
 	args, selectors, err := cleanArguments(root, typed)
 	if err != nil {

@@ -17,7 +17,9 @@ type Server struct {
 	// the list could be incomplete.
 	List func(Query) Sessions
 
-	listsTransactions bool // List includes transactions that are between statements
+	// listsTransactions is set if List includes transactions that are between statements. Only then can a [Monitor] tell
+	// a stuck pool from one that long transactions occupy.
+	listsTransactions bool
 }
 
 // The supported servers. MySQL includes MariaDB.
@@ -40,9 +42,10 @@ type Session struct {
 // an identifier and a state.
 const (
 	// A session whose state has changed within the last second counts as active, even if it is between two statements.
-	// [SocketConn] can take a series of statements for one long wait, which must not look like an unanswered call. The
-	// identifier includes the start of the transaction, so a session's next transaction counts as another session. A
-	// standby returns no rows, so its list is not trusted.
+	// [SocketConn] can mistake a series of statements for one long wait, which must not look like an unanswered call.
+	//
+	// The identifier includes the start of the transaction, so a session's next transaction counts as another session.
+	// A standby returns no rows, not even "self", so parseSessions does not trust its list.
 	postgresSessions = `SELECT greatest(0, extract(epoch FROM now() - xact_start))::numeric(20, 3) || 's '
 	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END || ' '
 	|| CASE WHEN wait_event_type = 'Lock' THEN 'locked' WHEN state_change > now() - interval '1 second' THEN 'active' ELSE state END
@@ -54,7 +57,8 @@ WHERE COMMAND <> 'Sleep' AND USER = SUBSTRING_INDEX(USER(), '@', 1)`
 )
 
 // PostgresProcesses returns the session's process ID and a list of all process IDs, which every role can read.
-// The list is NULL on a standby, because the pool may be connected to several.
+// Package uow closes the connections whose IDs the list lacks. The list is NULL on a standby, because the pool may be
+// connected to several standbys, each of which lists only its own processes.
 const PostgresProcesses = `SELECT pg_backend_pid(), string_agg(pid::text, ' ') FROM pg_stat_activity WHERE NOT pg_is_in_recovery()`
 
 // listPostgres is [Server.List] for PostgreSQL. It uses a transaction, so that its change of role ends with the query
@@ -81,8 +85,8 @@ func listMySQL(query Query) Sessions {
 	}
 
 	// MySQL's list identifies only connections. A session that runs many short statements can therefore appear in every
-	// check, like one that runs a single slow statement. To exclude it, take up to 20 samples, 10 ms apart and within a
-	// second, and keep only the sessions that are busy in all of them.
+	// check, like one that runs a single slow statement. To exclude it, take up to 20 samples, and keep only the
+	// sessions that are busy in all of them. With the default Interval, the samples are 10 ms apart and end after 1 s.
 	const samples = 20
 	busy := sampleMySQL(query)
 	began := time.Now()

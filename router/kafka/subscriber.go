@@ -39,9 +39,14 @@ type Subscriber struct {
 	logger        watermill.LoggerAdapter
 	subscriptions *subscriptionSet // shared with the results of WithInFlight
 
-	forBatches       bool // many messages are unacked together, so their acks are polled
-	limitFromBatches bool // WithBatches has chosen cfg.InFlight, so it is reported to the router as a default
-	options          optionValues
+	// forBatches is set if many messages are unacked together. A subscription then polls their acks in one goroutine.
+	forBatches bool
+
+	// limitFromBatches is set if WithBatches has chosen cfg.InFlight. A subscription tells the router, which counts
+	// messages from the inbox toward the limit only if the application has chosen it.
+	limitFromBatches bool
+
+	options optionValues
 }
 
 // selfDescription tells the router that TransportProperties states all properties of the subscriber, so that the router
@@ -165,6 +170,7 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 		return ErrClosed
 	}
 
+	// Without a subscription, there is no client to ask, so test the brokers with a temporary one.
 	if len(all) == 0 {
 		_, err := s.discoverCluster(ctx, clusterMetadataRequest())
 		return err
@@ -203,8 +209,7 @@ type clusterInfo struct {
 
 // discoverCluster sends a request to the seed brokers, with a client that does not join the group.
 //
-// The client is temporary. discoverCluster returns the cluster's ID and the seed that has answered, and discards the
-// rest of the response.
+// The client is temporary. discoverCluster takes only the cluster's ID from the response.
 func (s *Subscriber) discoverCluster(ctx context.Context, request kmsg.MetadataRequest) (info clusterInfo, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerRequestTimeout)
 	defer cancel()

@@ -42,14 +42,15 @@ func (q *subscription) decode(fetched *kgo.Record) *record {
 	return r
 }
 
-// decodeDefault has the result of [DefaultMarshaler.Unmarshal], but copies the record with fewer allocations.
+// decodeDefault fills r with the result of [DefaultMarshaler.Unmarshal], but copies fetched with fewer allocations.
+// id is the value of the record's ID header, which must exist.
 func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 	r.Partition = fetched.Partition
 	r.Offset = fetched.Offset
 	r.Timestamp = fetched.Timestamp
 	r.Key, r.payload = cloneBoth(fetched.Key, fetched.Value)
 
-	// The two strings share one allocation.
+	// The ordering key and the UUID share one allocation.
 	text := string(fetched.Key) + string(id)
 	r.orderingKey = text[:len(fetched.Key)]
 	r.uuid = text[len(fetched.Key):]

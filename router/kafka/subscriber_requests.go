@@ -44,7 +44,6 @@ func (m *member) refreshTopic(ctx context.Context) (id topicID, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	// Retain the first ID, so that a recreated topic can be recognized.
 	if !m.firstMetadataTopicID.isKnown() {
 		m.firstMetadataTopicID = id
 	}

@@ -16,10 +16,10 @@ import (
 // there, the store normally deletes the intake's inbox row, so that the message can pass the handler again. After a
 // run with effects, that row must be retained instead; see [delivery.Effects].
 
-// callAndDetectWrites calls describe, and records an effect if describe writes in the handler's transaction, which is
-// that of ctx.
+// callAndDetectWrites calls describe, which runs the function that the application has passed to Intake. It records an
+// effect if describe writes in the handler's transaction, which is that of ctx.
 //
-// Functions often read there, for example to look up a tenant, and only the database can tell a read from a write.
+// Such functions often read, for example to look up a tenant, and only the database can tell a read from a write.
 // callAndDetectWrites therefore compares the session's count of writes before the first use of the transaction and
 // after describe. A function that does not use the transaction costs no statement.
 func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() error) error {
@@ -44,8 +44,7 @@ func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() erro
 		}
 	}
 
-	// While describe runs, Measure calls the first function before each use of the database, instead of counting that
-	// use as an effect.
+	// While describe runs, a use of the database does not count as an effect. The first use calls countBefore instead.
 	describeErr := t.effects.InterceptDatabaseUse(func() { firstUse.Do(countBefore) }, describe)
 	firstUse.Do(func() {}) // waits for a count that another goroutine has begun, and prevents a later one
 	if !counted {
@@ -75,8 +74,8 @@ func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() erro
 // effects. It is called after the target has stored or skipped the message with the given ID, which outcome tells
 // apart.
 //
-// in.Retained is true if the handler had effects before that. Retain sets the same flag in the target's stored
-// message, and restores the intake's inbox row if Accept has deleted it.
+// t.opts.Intake.Retained is true if the handler had effects before the message was passed to Accept. Retain sets the
+// same flag in the target's stored message, and restores the intake's inbox row if Accept has deleted it.
 func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome inboxstore.Outcome) error {
 	in := t.opts.Intake
 	intakes := storeapi.InboxOf(t.store).Intakes

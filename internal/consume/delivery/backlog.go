@@ -10,8 +10,8 @@ import (
 // an ordering key, and later messages are stored behind them until none is left. Knowing that none
 // is left saves a query per message.
 //
-// The zero value is pending, because an earlier process may have left a backlog. A Backlog is safe
-// for concurrent use.
+// For the zero value, [Backlog.Pending] is true, because an earlier process may have left a backlog. A Backlog is
+// safe for concurrent use.
 type Backlog struct {
 	drained     atomic.Bool                     // the inbox holds no message of the backlog
 	concurrent  atomic.Bool                     // two messages have been in flight together

@@ -112,6 +112,7 @@ is full, which is slow if few messages match.` + searchHelp,
 				return selection.list(ctx, db, f)
 			}
 
+			// Without search flags, s is nil, and every listed row matches.
 			s := newSearcher(app, db, optional.Outbox, *query)
 			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, listPage)
 			if err != nil {
@@ -123,7 +124,7 @@ is full, which is slow if few messages match.` + searchHelp,
 				return err
 			}
 
-			if len(rows) == limit {
+			if len(rows) == limit { // a full page, so more rows may follow
 				noteNextPage(app, rows[len(rows)-1].Seq)
 			}
 

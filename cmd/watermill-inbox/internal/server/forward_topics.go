@@ -32,8 +32,8 @@ func addTopicFlags(f *pflag.FlagSet) {
 // flags, it returns the zero filter, which selects all topics. An invalid name, or a filter that selects no topic, is
 // a usage error.
 func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error) {
-	// outboxstore.TopicFilter is converted from the internal storage.TopicFilter, whose methods Fault and None let the
-	// loop validate each flag and name it in the error.
+	// The result is converted from the internal storage.TopicFilter, whose methods Problem and SelectsNone let the loop
+	// validate each flag and name it in the error.
 	options := []struct {
 		flag   string
 		create func(...string) storage.TopicFilter
