@@ -29,7 +29,7 @@ type row struct {
 
 // State values that the queries in console.sql compute for a listed row. They are never stored.
 const (
-	// stateFailureRecord is the state of a failure record, a row of inbox_failed. It comes from the table that
+	// stateFailureRecord is the state of a failure record, a row of inbox_failures. That table
 	// records failed deliveries, so the message itself may not be stored.
 	stateFailureRecord = "failing"
 	// stateWithFailureRecord is returned for an unclaimed message in inbox_stored that also has a row in the table of
@@ -47,7 +47,8 @@ type messageDetail struct {
 // cursor returns the cursor that continues the list after r.
 func (r row) cursor() cursor {
 	// Most lists break ties in time by message number. Those of failure records and of inbox rows use the consumer
-	// and ID instead, because their messages may have no number. A failure record that has a number is no exception.
+	// and ID instead, because their messages may have no number. A failure record uses them even if it has a number,
+	// because its list is sorted by them.
 	if r.Seq != 0 && r.State != stateFailureRecord {
 		return cursor{at: r.At, seq: r.Seq, scanIndex: r.scanIndex}
 	}

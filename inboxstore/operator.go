@@ -17,7 +17,7 @@ type sqlOperator struct {
 	retries   *sqlRetries
 	retention *sqlRetention
 	facts     *sqlFacts
-	observers runningConsumers
+	observers runningConsumers // the consumers that run in this process, which ForgetProcessed checks
 
 	// These need the tables of migration 3 or later. An optional.Feature runs the statements of one SQL file, and
 	// returns errors.ErrUnsupported if their tables are unavailable.
@@ -28,7 +28,7 @@ type sqlOperator struct {
 	// These run the statements of Erase, of ForgetProcessed, and of Resume's extension of grace periods.
 	eraseSQL, forgetSQL, graceSQL *optional.Feature
 
-	throttleSQL *optional.Feature // needs the tables of package router/throttle
+	throttleSQL *optional.Feature // erases a tenant from the tables of package router/throttle
 }
 
 // operatorStatements holds the statements that differ between dialects; see dialect/statements.go. Each string is a
@@ -53,7 +53,8 @@ type operatorStatements struct {
 	hasExtendGrace   bool // extends the grace periods of a consumer's failed messages after a pause
 	hasScanProcessed bool // pages through the inbox rows, to mark a tenant's processed messages as erased
 
-	// Each error is nil unless the dialect cannot support a command. ForgetProcessed also needs the clock.
+	// Each error is nil unless the dialect cannot support a command. errNoClock is for ForgetProcessed, which also
+	// needs the statement that reads the database's time.
 	errNoFind, errNoEdit, errNoFailureGroups, errNoForget, errNoClock error
 }
 
@@ -98,6 +99,7 @@ func newSQLOperator(
 		hasExtendGrace:   db.Has("extend_grace"),
 		hasScanProcessed: s.eraseSQL.Has("scan_processed"),
 
+		// One statement of each file shows whether the dialect has that file.
 		errNoFind:          errUnlessSupported(db, db.Has("find_message"), "inboxstore: dialect %s has no find.sql, which Find requires"),
 		errNoEdit:          errUnlessSupported(db, db.Has("edit"), "inboxstore: dialect %s has no edit.sql, which EditDead requires"),
 		errNoFailureGroups: errUnlessSupported(db, db.Has("dead_errors"), "inboxstore: dialect %s has no failures.sql, which FailureGroups requires"),

@@ -19,7 +19,8 @@ import (
 
 // This file keeps two records of a message's failures. The failure count, with the last error, decides the backoff
 // and when the message is dead. The history holds the errors of recent attempts, for operators. The stages can also
-// count a delivery provisionally, before its handler runs, so that a crash counts as an attempt.
+// count a delivery in advance, before its handler runs, so that a crash counts as an attempt. That is a "provisional
+// count". A "paused backlog" is the messages that a pause has stored in the retry queue; see clearBacklogKey.
 
 // sqlFailures is the part of [sqlRetries] that owns the failure counts and the history of attempts.
 type sqlFailures struct {
@@ -51,7 +52,7 @@ func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFai
 	if db.Work().Dialect().Name == dialect.Postgres.Name {
 		s.txOptions = []uow.Option{uow.At(sql.LevelReadCommitted)}
 	}
-	if updatesInPlace(db) {
+	if updatesInPlace(db) { // a dialect with those statements also has failing_for
 		s.failingFor = "failing_for"
 	}
 
@@ -97,8 +98,8 @@ func (s *sqlFailures) increment(
 		addedAttempts = 0
 	}
 
-	// The upsert runs first, because its row lock makes
-	// concurrent deliveries of the message record their failures one at a time.
+	// The upsert adds to the message's count in inbox_failures, replaces its last error, and returns the new count. It
+	// runs first, because its row lock makes concurrent deliveries of the message record their failures one at a time.
 	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
 	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
 	args := []any{f.Consumer, f.MessageID, topic, lastError, addedAttempts}
@@ -154,8 +155,8 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).RetainFirstCount)
 }
 
-// uncount takes back a provisional count, in a separate transaction. With retainFirstCount, a count of 1 stays, because it
-// records the failure of an earlier delivery whose message is already stored.
+// uncount takes back a provisional count, in a separate transaction. With retainFirstCount, a count of 1 stays,
+// because it records the failure of an earlier delivery whose message is already stored.
 func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, retainFirstCount bool) error {
 	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
@@ -322,7 +323,8 @@ func (s *sqlFailures) addAttempt(
 
 	added, err := s.history.RecordFailure(ctx, f, wanted)
 
-	// The delivery remembers the entry only after the commit, so that a rolled-back entry is written again.
+	// The delivery remembers the entry only after the commit, so that a rolled-back entry is written again. If
+	// AfterCommit fails, the delivery merely does not remember the entry.
 	if added && d != nil {
 		_ = uow.AfterCommit(ctx, func() { d.LastRecordedFailure.Store(f) })
 	}

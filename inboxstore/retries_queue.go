@@ -39,10 +39,10 @@ func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 
 // Claim leases due messages of the subscription's topic.
 //
-// Of the caller's options, it passes on Expired, which reports rows whose earlier lease has expired, and Gate, which
-// applies a throttled consumer's limits. It drops the option that first checks cheaply whether any row is due. A retry
-// whose message is already processed can be claimed before it is due, so that it stops blocking its ordering key, and
-// that check would not find it.
+// Of the caller's options, it passes on OnExpiredLease, and Gate, which applies a throttled consumer's limits. It drops
+// Speculative, with which the store would first check cheaply whether any row is due. That check would miss a retry
+// whose message is already processed. Such a retry is claimed before it is due, so that it stops blocking its ordering
+// key.
 func (q sqlRetryQueue) Claim(
 	ctx context.Context,
 	request outboxstore.ClaimRequest,

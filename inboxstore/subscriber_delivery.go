@@ -72,8 +72,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	// about the message's origin.
 	origin := rowformat.Decode(d.queue, msg)
 
-	// The forwarder limits the time of an accepted message. A retry has a limit only if its broker had an
-	// ack deadline. That limit starts below, once the retry has a worker.
+	// The forwarder enforces the time limit of an accepted message. A retry has a time limit only if its broker had an
+	// ack deadline, and then gets the longer of that and HandleTimeout. Its timer starts below, once it has a worker.
 	timeLimit := d.timeout
 	var cancelRetry context.CancelFunc
 	if rowformat.IsRetryQueue(d.queue) && origin.AckDeadlineMillis > 0 {
@@ -83,6 +83,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	}
 
 	claim, state := d.registerDelivery(ctx, msg, row, origin)
+
+	// A custom dialect's claim may not filter by topic, and so can lease a retry that is meant for another subscription.
 	isBrokerRetry := claim.inRetryQueue && state.Stored.Broker
 	if isBrokerRetry && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
@@ -127,8 +129,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	}
 
 	// Cancel and Reschedule can end the lease until its start is recorded. With StartsLate, the message must still
-	// wait for the handler's in-flight limit, so the handler's stages call Start after that wait. watched is the
-	// watchdog's timer for a hung handler, and begins only once all waits are over.
+	// wait for the handler's in-flight limit, so the handler's stages call RecordStart after that wait. watched is
+	// the watchdog's timer for a hung handler, and begins only once all waits are over.
 	watched := &watchedRun{watchdog: d.watchdog, claim: claim}
 	if plan.StartsLate {
 		state.Stored.RecordStart = sync.OnceValue(func() error {
@@ -200,7 +202,7 @@ func (d *deliverer) finishDelivery(
 ) error {
 	state := claim.state
 
-	// A stored failure precedes the ack, because handleAck would report the failed message as completed.
+	// A stored failure is checked before the ack, because handleAck would report the failed message as completed.
 	switch {
 	case claim.isFailureStored():
 		return errFailureStored
@@ -271,6 +273,7 @@ func (d *deliverer) registerDelivery(
 		OnlyWaited:  neverWaited,
 	}
 
+	// Only such a row can have been stored merely to wait; see handleAck. onlyWaited asks the store whether it was.
 	if claim.inRetryQueue && !claim.failedBefore {
 		claim.stored.OnlyWaited = claim.onlyWaited
 	}
@@ -286,7 +289,7 @@ func (d *deliverer) registerDelivery(
 	d.source.track(claim)
 
 	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata. msg is the
-	// forwarder's copy of envelope.Message, which middlewares never see, so the snapshot can use envelope.Message without copying.
+	// forwarder's copy of envelope.Message. Middlewares never see envelope.Message, so the snapshot can use it as is.
 	//
 	// An empty payload has no bytes to change, and is taken from msg: database drivers do not distinguish nil from
 	// empty, and Decode has restored that difference only in msg.
@@ -294,8 +297,8 @@ func (d *deliverer) registerDelivery(
 		state.Original.Payload = envelope.Message.Payload
 	}
 
-	// The metadata of envelope.Message serves too, unless that of msg differs: Decode removes the library's header, and the
-	// forwarder can add entries such as the content type. Only then is a clone needed.
+	// The snapshot needs a clone only if the metadata of msg differs from that of envelope.Message: Decode removes the
+	// library's header, and the forwarder can add entries such as the content type.
 	if !maps.Equal(msg.Metadata, envelope.Message.Metadata) {
 		state.Original.Metadata = maps.Clone(msg.Metadata)
 	}
@@ -367,6 +370,7 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row out
 		outcome = delivery.Failed
 	}
 
+	// The message is already acked, so the writes below must run even if its context is canceled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), detachedTimeout)
 	defer cancel()
 

@@ -63,6 +63,8 @@ func Permanent(err error) error {
 	if err == nil {
 		return nil
 	}
+
+	// Watermill's Retry would drop the mark that is added below if it found a backoff.PermanentError inside.
 	var foreign *backoff.PermanentError
 	if errors.As(err, &foreign) {
 		err = hiddenPermanentError{err}
@@ -144,8 +146,8 @@ type RetryPolicy struct {
 	Ending <-chan struct{}
 }
 
-// scheduledBackoff returns the entry of Pauses for the given number of failed deliveries, which can be 0. Pauses must
-// not be empty.
+// scheduledBackoff returns the entry of Pauses for the given number of failed deliveries, treating 0 like 1.
+// Pauses must not be empty.
 func (p RetryPolicy) scheduledBackoff(attempts int) time.Duration {
 	position := min(max(attempts, 1), len(p.Pauses)) // the last entry repeats
 	return p.Pauses[position-1]
@@ -183,8 +185,9 @@ func (p RetryPolicy) minTotalBackoff(attempts int) (total time.Duration) {
 	return total
 }
 
-// backoffBeyondLimit returns the backoff after the store has failed to mark a message as dead. The message is then
-// retried beyond its limit, so the last delay of the schedule repeats. attempts is the number of failed deliveries.
+// backoffBeyondLimit returns the backoff of a message that can be retried beyond its limit of attempts, as when the
+// store has failed to mark it as dead. It follows the schedule, whose last delay repeats. attempts is the number of
+// failed deliveries.
 func (p RetryPolicy) backoffBeyondLimit(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
 		return p.scheduledBackoff(attempts)

@@ -25,7 +25,8 @@ import (
 // join is to run in that transaction instead of a new one.
 //
 // The stages are built only once, so a handler can join later only if its settings would also be valid with a
-// Joiner: it has a transaction per message, and no shared concurrency limit. Serial identifies watermill-sql.
+// Joiner: it has a transaction per message, and no shared concurrency limit. DeliversSerially identifies
+// watermill-sql.
 func (h *handler) mayJoin() bool {
 	p := &h.plan
 	if p.spec.cfg.Joiner != nil {
@@ -39,8 +40,8 @@ func (h *handler) mayJoin() bool {
 // It reports whether the handler joins from now on, and otherwise stops the handler. It implements
 // [pipeline.SubscriberTx.OnUse].
 func (h *handler) joinOrHalt(tx *sql.Tx) (join bool) {
-	// Only a shared pool proves that the inbox is in the subscriber's database. If that cannot be
-	// read, warnOfUnreadableDependencies has logged the error at startup.
+	// Only a shared pool proves that the inbox is in the subscriber's database. If BelongsTo cannot read the pool of
+	// tx, samePool is false, and warnOfUnreadableDependencies has logged that error at startup.
 	pool := backend.Of(h.router.cfg.UnitOfWork).StandardPool()
 	samePool, _ := introspect.BelongsTo(tx, pool)
 
@@ -83,8 +84,8 @@ func (s *subscription) reportWrappedSQL(msg *message.Message) {
 		return
 	}
 
-	// s.ctx is the subscription's context. Only a transaction that was added to the message's context after that
-	// counts.
+	// Values that the message inherits from s.ctx, the subscription's context, do not come from the subscriber, so
+	// SQLTxKey ignores them.
 	hasSQLTx := introspect.SQLTxKey(msg.Context(), s.ctx) != nil
 	if !hasSQLTx {
 		return
@@ -129,7 +130,8 @@ func (s *subscription) reportUnreadableContextValues(msg *message.Message) {
 }
 
 // warnOfMissingSubscriberTx logs once if a handler without a Joiner looks for watermill-sql's transaction in
-// a stored message, which has none. It implements [pipeline.SubscriberTx.OnMissing].
+// a stored message, which has none. It implements [pipeline.SubscriberTx.OnMissing]. As in mayJoin, DeliversSerially
+// identifies watermill-sql.
 func (h *handler) warnOfMissingSubscriberTx(ctx context.Context) {
 	if h.plan.transport.DeliversSerially && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
 		h.logStoredNeedsJoinerOnce.Do(func() {

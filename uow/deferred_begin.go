@@ -8,9 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// beginOnPool starts the transaction. If the driver can send BEGIN with the first statement, begin only
-// acquires a connection. Either way, a failure to get a connection is reported here, before Do
-// calls its function.
+// beginOnPool starts the transaction. If the driver can send BEGIN with the first statement, beginOnPool only
+// acquires a connection, which it stores in t.deferred. Either way, a failure to get a connection is reported here,
+// before Do calls its function.
 func (t *ownTx) beginOnPool(ctx context.Context) (Conn, error) {
 	opts := t.txOptions()
 	p, ok := t.work.beginner.(Pipeliner)

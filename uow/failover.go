@@ -55,7 +55,7 @@ func isFromReadOnlyServer(err error) bool {
 func (b stdBeginner) Renew(ctx context.Context) {
 	for range b.db.Stats().OpenConnections {
 		closed, err := closeIfReadOnly(ctx, b.postgresPool())
-		if err != nil {
+		if err != nil { // the next rejected write calls Renew again
 			return
 		}
 		if !closed {

@@ -147,7 +147,7 @@ func (c stepwiseConn) querySteps(ctx context.Context, steps []dialect.Step, args
 			return nil, c.recordIfPartial(i, err)
 		}
 
-		if step.Row != nil {
+		if step.Row != nil { // this INSERT produces the result, so the statement ends here
 			return &emulatedReturning{row: step.Row, hasRow: n > 0}, nil
 		}
 	}
@@ -185,7 +185,7 @@ func withRestarts(fn func() error) error {
 			return err
 		}
 
-		// At Read Committed, a restart sees the conflicting row. If every try misses it, the transaction must be
+		// At Read Committed, a restart sees the conflicting row. If every attempt misses it, the transaction must be
 		// reading an older snapshot, and only a new transaction helps.
 		if attempt == maxStatementAttempts {
 			return fmt.Errorf("%w: %w", errStaleSnapshot, err)
@@ -196,8 +196,9 @@ func withRestarts(fn func() error) error {
 // execStep runs one step with the arguments that it uses. If the step has Repeats, a duplicate key becomes a
 // restartError, which makes withRestarts run the whole statement again.
 //
-// txmark.WithLibraryStatement identifies the step as the library's own SQL, as in lookSingleStep and queryStep. Package mysqluow
-// then interpolates its arguments, and the watch for unresponsive connections can rely on the server listing it.
+// txmark.WithLibraryStatement identifies the step as the library's own SQL, as in lookSingleStep and queryStep.
+// Package mysqluow then interpolates the step's arguments. The watch for half-open connections also needs the mark,
+// because the server's list of sessions shows the library's statements, but can hide the application's.
 func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []any) (int64, error) {
 	stepArguments, err := stepArgs(step, args)
 	if err != nil {

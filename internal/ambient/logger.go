@@ -22,8 +22,8 @@ func (l Logger) LogLostContext(ctx context.Context, site string) {
 	l.warnOnce(ctx, logContextLost, site, nil)
 }
 
-// LogRejection logs a call whose context does not lead to a usable transaction of its unit of work. In a dry run, that call
-// still runs, so Refusal also logs once that the writes of a dry run are not atomic.
+// LogRejection logs a call whose context does not lead to a usable transaction of its unit of work. In a dry run,
+// that call still runs, so LogRejection also logs once that the writes of a dry run are not atomic.
 func (l Logger) LogRejection(ctx context.Context, rejection *Rejection, dryRun bool) {
 	if dryRun {
 		l.warnOnce(ctx, logNotAtomic, "", nil)

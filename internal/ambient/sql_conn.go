@@ -23,8 +23,9 @@ type querier interface {
 // virtualConn is a connection of the ambient *sql.DB. It passes each call to the transaction of a unit of
 // work, or to a real connection of the pool. database/sql does not use it concurrently.
 //
-// From its first statement until it returns to its own pool, it stays in one database session: that of a
-// unit of work, or that of a real connection. A *sql.Conn needs this for its settings and locks.
+// A checkout lasts until the connection returns to the ambient *sql.DB. From the first statement of a checkout, the
+// connection stays in one database session: that of a unit of work, or that of a real connection. A *sql.Conn needs
+// this for its settings and locks.
 type virtualConn struct {
 	connector *connector
 	checkout
@@ -39,8 +40,8 @@ type virtualConn struct {
 func (c *virtualConn) inTransaction() bool { return c.tx != nil || c.savepointScope.Session != nil }
 
 // runInScope calls fn with the first of these that exists: the transaction of scope's unit of work, the real
-// transaction of c, or a real connection. fn returns the rows that it leaves open, if any. Only a unit of work needs
-// them and statement, because only there do several callers share a connection.
+// transaction of c, or a real connection. fn returns the rows that it leaves open, if any. Only a unit of work uses
+// those rows and the argument statement, because only there do several callers share a connection.
 func (c *virtualConn) runInScope(
 	ctx context.Context,
 	scope Scope,
@@ -86,7 +87,8 @@ func (c *virtualConn) runInUnit(ctx context.Context, scope Scope, statement Stat
 	return err
 }
 
-// withPinnedConn checks out a real connection into c.pinned, unless c already has one, and calls fn.
+// withPinnedConn checks out a real connection into c.pinned, unless c already has one, and calls fn. If fn
+// returns driver.ErrBadConn, it also ends the checkout and discards the real pool's stale connections.
 func (c *virtualConn) withPinnedConn(ctx context.Context, fn func() error) (err error) {
 	if c.pinned == nil {
 		if err := c.takeSlot(ctx); err != nil {
@@ -171,8 +173,9 @@ func toSQLArgs(named []driver.NamedValue) []any {
 	return args
 }
 
-// Ping checks the connection on which a statement would run. It writes nothing, so an unsuitable context is no reason
-// to reject it. If earlier statements have bound c to a database session, Ping checks that session.
+// Ping checks the connection on which a statement would run. Ping writes nothing, so it ignores the error with which
+// Find would reject a statement's context. If earlier statements have bound c to a database session, Ping checks that
+// session.
 func (c *virtualConn) Ping(ctx context.Context) error {
 	scope, _ := c.connector.router.Find(ctx)
 	if c.wouldChangeConnection(scope) {
@@ -212,6 +215,7 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 		return nil, err
 	}
 
+	// The observer is nil except in a dry run, and its methods accept a nil receiver.
 	c.txObserver = scope.Observer
 	c.txObserver.Begin(level)
 	return virtualTx{c}, nil

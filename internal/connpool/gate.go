@@ -16,20 +16,20 @@ import (
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
 // can exceed the limit, one at a time for each level of nesting.
 type Gate struct {
-	// AbandonedConns counts the connections that are stuck in a driver call for which package uow has stopped waiting. The pool
-	// still counts them, but they may never return, so the gate subtracts them from the pool's size.
+	// AbandonedConns counts the connections that are stuck in a driver call for which package uow has stopped waiting.
+	// The pool still counts them, but they may never return, so the gate subtracts them from the pool's size.
 	AbandonedConns atomic.Int32
 
 	// Ambient is set once the application has created an ambient database (uow.Ambient) on the pool. Goroutines can
 	// then use one transaction concurrently, so package uow makes them take turns. The gate does not use this flag or
-	// the next. They are here because all units of work on a pool share the gate.
+	// DryRun. They are here because all units of work on a pool share the gate.
 	Ambient atomic.Bool
 	// DryRun is set instead of Ambient if that database has the option uow.DryRun, with which its calls run on the
 	// pool and not in the handler's transaction.
 	DryRun atomic.Bool
 
 	loggedCallSites sync.Map     // the call sites that have been logged; see MarkFirstAt
-	poolStats       func() Stats // the statistics of the pool, without the Lost connections
+	poolStats       func() Stats // the statistics of the pool, without the abandoned connections
 	poolSize        func() int   // returns poolStats().Size
 	hasFixedSize    bool         // the pool's size never changes, and its statistics are costly
 
@@ -53,7 +53,7 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 	g.poolStats = func() Stats {
 		s := stats()
 
-		// Leave out the lost connections, unless they are the whole pool, because a size of 0 would mean unlimited.
+		// Omit the abandoned connections, unless they are the whole pool, because a size of 0 would mean unlimited.
 		if abandoned := int(g.AbandonedConns.Load()); abandoned < s.Size {
 			s.Size -= abandoned
 			s.InUse -= abandoned
@@ -101,7 +101,7 @@ func (g *Gate) Acquire(r *Request) error {
 	r.ready = ready
 	g.shares.enqueue(r)
 
-	// A request with parents is also listed in g.nested, from which admitWaiting can admit it above the limit.
+	// A request with parents is also listed in g.waitingNested, so that admitWaiting can admit it above the limit.
 	r.parents = g.parentsOf(r)
 	if len(r.parents) > 0 {
 		r.nestedEntry = g.waitingNested.PushBack(r)
@@ -144,8 +144,8 @@ func (g *Gate) awaitAdmission(r *Request, ready <-chan struct{}) error {
 	return ctx.Err()
 }
 
-// RecordBegin records that the transaction has a connection. The stall detector counts that as progress, and later compares
-// the pool's count of waits with the one stored here. r may be nil.
+// RecordBegin records that the transaction has a connection. The stall detector counts that as progress, and later
+// compares the pool's count of waits with the one stored here. r may be nil.
 func (r *Request) RecordBegin() {
 	if r == nil || r.gate == nil {
 		return
@@ -244,7 +244,7 @@ func (g *Gate) admitAndWake(r *Request) {
 	close(r.ready)
 }
 
-// dequeue removes the waiting request r from its consumer's queue and from g.nested.
+// dequeue removes the waiting request r from its consumer's queue and from g.waitingNested.
 func (g *Gate) dequeue(r *Request) {
 	g.shares.dequeue(r)
 	if r.nestedEntry != nil {
@@ -264,7 +264,8 @@ func (g *Gate) mayExceedLimit(r *Request) bool {
 	return slices.ContainsFunc(r.parents, g.isAdmitted)
 }
 
-// parentsOf returns the open transactions whose handlers passed their context on to r's messages.
+// parentsOf returns the open requests whose handlers passed their context on to r's messages, directly or through
+// further nested deliveries.
 func (g *Gate) parentsOf(r *Request) (parents []*Request) {
 	for _, ctx := range append([]context.Context{r.Context}, r.Members...) {
 		for p := requestIn(ctx); p != nil; p = requestIn(p.Context) {

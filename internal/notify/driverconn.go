@@ -45,7 +45,7 @@ func FromDriver(conn any) (Conn, error) {
 // failures, which the listener reports later.
 //
 // The listener connects in the background, so its own warning cannot fail startup. Under Strict, the router therefore
-// calls CheckDriver during startup.
+// calls CheckDriver during startup. n may be nil.
 func (n *Notifier) CheckDriver(ctx context.Context, logger watermill.LoggerAdapter) {
 	if n == nil {
 		return
@@ -92,8 +92,8 @@ func fromPQ(c *introspect.PostgresConn) Conn {
 			stop := interruptOn(ctx)
 			defer stop()
 
-			// lib/pq reacts to a cancellation by sending a cancel request, and keeps waiting for the server. The read
-			// deadline that interruptOn sets ends that wait even if the server is unresponsive.
+			// lib/pq does not get the cancellation, because it would send a cancel request and keep waiting for the
+			// server. The read deadline that interruptOn sets ends that wait even if the server is unresponsive.
 			return execOn(c.Execer)(context.WithoutCancel(ctx), statement)
 		},
 		Wait: func(ctx context.Context) (string, error) {
@@ -123,6 +123,7 @@ func readNotification(r io.Reader) (string, error) {
 			return "", fmt.Errorf("read a notification: %w", err)
 		}
 
+		// A length below lengthSize wraps around, and so also exceeds maxMessageSize.
 		size := binary.BigEndian.Uint32(header[1:]) - lengthSize
 		if size > maxMessageSize {
 			return "", fmt.Errorf("read a notification: the server sent a message of %d bytes", size)

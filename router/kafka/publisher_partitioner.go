@@ -14,7 +14,8 @@ import (
 // batch is full, so it would keep choosing a partition that does not respond.
 type saramaPartitioner struct{ next int }
 
-// ForTopic implements [kgo.Partitioner]. The round-robin of each topic starts at a random partition.
+// ForTopic implements [kgo.Partitioner]. The round-robin of each topic starts at a random partition. The number of
+// partitions is unknown here, so the start is any large number, which Partition reduces.
 func (*saramaPartitioner) ForTopic(string) kgo.TopicPartitioner {
 	return &saramaPartitioner{next: rand.IntN(1 << 30)}
 }

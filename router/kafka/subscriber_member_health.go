@@ -15,11 +15,12 @@ import (
 
 // This file observes a member for the readiness check, the lag metric and the log.
 
-// refreshHealth logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
-// which fetches do not show during a pause.
+// refreshHealth asks the brokers for what the member's fetches do not show:
 //
-// It clears the fetch errors of partitions that have recovered, and ends the member if its topic was recreated on a
-// broker before Kafka 3.1.
+//   - It logs an outage, because franz-go retries silently.
+//   - It stops the member if its topic was recreated on a broker before Kafka 3.1, which lacks topic IDs.
+//   - It stores the partitions' end offsets for the lag, because no fetch reports them during a pause.
+//   - It clears the fetch errors of partitions that have recovered.
 func (m *member) refreshHealth(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxStepTimeout)
 	defer cancel()
@@ -50,14 +51,15 @@ func (m *member) refreshLagOffsets(ctx context.Context, assigned map[int32]*assi
 		m.logConsumeFailure(err) // ends still has the partitions that have answered
 	}
 
-	// The lag of a partition without a position counts from its oldest record.
+	// The lag of a partition without a position counts from its oldest record. If the request for that record's offset
+	// fails, the offset is 0, which only overstates the lag.
 	var withoutPosition []int32
 	for number := range ends {
 		if m.scheduler.commitPosition(assigned[number].partition).Offset < 0 {
 			withoutPosition = append(withoutPosition, number)
 		}
 	}
-	oldest, _ := listOffsets(ctx, m.client, m.topic, withoutPosition, oldestOffset) // a failure only overstates the lag
+	oldest, _ := listOffsets(ctx, m.client, m.topic, withoutPosition, oldestOffset)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -183,7 +185,8 @@ func (m *member) logOncePerMinute(line modapi.LogError, err error, fields waterm
 	}
 }
 
-// recordFirstInMinute adds key to m.loggedAt, and returns false if an entry of the last minute was already there.
+// recordFirstInMinute drops the entries of m.loggedAt that are older than a minute. It then adds key unless key is
+// still there, and reports whether it did.
 func (m *member) recordFirstInMinute(key string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -81,7 +81,8 @@ func (m *member) recommit(ctx context.Context) error {
 		return nil
 	}
 
-	// The metadata must not change: it reveals a commit of another client, or for a deleted topic, to the next owner.
+	// The metadata must not change. From it, the partition's next owner learns whether the commit came from another
+	// client, or was made for a topic that has since been deleted.
 	storedMetadata := func(number int32) string { return stored[number].metadata }
 	_, err = commitOffsets(ctx, m.client, m.topic, positions, storedMetadata)
 	return err
@@ -104,9 +105,9 @@ func (m *member) takeDueRecommits(now time.Time) map[int32]*assignment {
 }
 
 // hasNothingToCommit reports whether the partition is quiet: the member still consumes it, and its position is the
-// committed offset. A partition stops as soon as it is revoked or lost. The caller holds the mutex.
+// committed offset. A partition stops as soon as it is revoked or lost. The caller holds m.mu.
 func (m *member) hasNothingToCommit(a *assignment) bool {
-	if a.isStopped() || a.committedOffset < 0 {
+	if a.isStopped() || a.committedOffset < 0 { // a negative offset means that there is no known commit to repeat
 		return false
 	}
 	return m.scheduler.commitPosition(a.partition).Offset == a.committedOffset

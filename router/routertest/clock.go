@@ -15,7 +15,7 @@ import (
 // clock is the harness's clock. It stands still between calls of advanceTo.
 //
 // The stores compare due times with the database's clock, which a test cannot change. So clock
-// remembers when each unfinished row is due on its own time, and rewrites the row's due_at column
+// remembers when each unfinished row is due in the harness's time, and rewrites the row's due_at column
 // whenever the two clocks disagree on whether the row is due. All times are in microseconds.
 type clock struct {
 	tables        tables
@@ -23,7 +23,7 @@ type clock struct {
 	databaseStart int64                // the database's time at New
 	lastSync      int64                // the database's time at the last sync
 	rows          map[rowID]trackedRow // the unfinished rows at the last sync
-	rowChanges    int                  // increases when a sync finds rows that were added, changed or finished
+	rowChanges    int                  // increases when a sync finds any change; schedule.go reads that as progress
 	backoffs      sync.Map             // retryID to time.Duration: the delays of the retries since the last sync
 	refills       sync.Map             // queue name to int64: when a throttle's rate allows the next start, on this clock
 }
@@ -183,12 +183,12 @@ func (c *clock) toHarnessTime(r row, databaseNow int64) int64 {
 	// delay can be. SQLite's clock is up to a millisecond behind, which widens the range.
 	least := r.dueAt - databaseNow - millisecond
 	most := r.dueAt - c.lastSync + millisecond
-	if least <= 0 {
+	if least <= 0 { // the row may have had no delay, so it is due now
 		return c.now
 	}
 
-	// Prefer a whole second, if it is within the bounds and at most 10% above least. Two messages with the same
-	// delay, such as an hour, then become due together however slowly the test runs.
+	// Prefer a whole second, if it is within the range and least is at most 10% below it. Two messages with the
+	// same delay, such as an hour, then become due together however slowly the test runs.
 	roundedUp := (least + second - 1) / second * second
 	nearby := roundedUp-least <= roundedUp/10
 	if roundedUp <= most && nearby {

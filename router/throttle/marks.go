@@ -30,7 +30,7 @@ type tenantRange struct {
 	// the check of the row's ordering key until the tenant has had its turn. That check is costly, because it reads
 	// the index entries of the key's finished rows.
 	Ready  bool    `json:"ready,omitempty"`
-	Others int64   `json:"others"`           // the due time of the other tenants' mark
+	Others int64   `json:"others"`           // the due time of the mark of the range's other tenants
 	Before *string `json:"before,omitempty"` // the tenant of the next range, in a statement's argument
 }
 
@@ -53,11 +53,11 @@ func (m *marks) rewind(due int64) {
 		m.ranges = []tenantRange{{}}
 	}
 
-	due = max(due, 0)
+	due = max(due, 0) // 0 already precedes all rows
 	for i := range m.ranges {
 		r := &m.ranges[i]
 		r.Others = min(r.Others, due)
-		if due <= r.Due {
+		if due <= r.Due { // at an equal time, Seq must still return to 0
 			r.mark = mark{Due: due}
 		}
 	}
@@ -128,7 +128,8 @@ func (m *marks) rangesFrom(tenant string) []tenantRange {
 
 // recordPage moves the marks to the result of the statement tenants_marked, which was asked for the tenants
 // starting at the name in from. Each tenant in page gets the mark of its first row. The tenants between those had
-// no rows, so their marks move to now. If isLast is set, so do the marks of all later tenants.
+// no rows, so their marks move to now. If isLast is set, so do the marks of all later tenants. Otherwise page
+// must not be empty.
 func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int64) {
 	first := m.ensureRange(from)
 	// The page covers the ranges from first to end. They merge into one range whose marks are at now. The loop below

@@ -77,7 +77,7 @@ func Guard(opts ...uow.AmbientOption) func(context.Context, *pgx.Conn) (bool, er
 	}
 }
 
-// executor is where a call runs: a *pgxpool.Pool, a scopeExecutor in a unit of work, or an observedExecutor in a dry run.
+// executor runs a call. It is a *pgxpool.Pool, a scopeExecutor in a unit of work, or an observedExecutor in a dry run.
 type executor interface {
 	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
@@ -96,8 +96,8 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 		return ctx, scopeExecutor{scope}, nil
 	}
 
-	// The call runs on the pool, unless the router has returned an error. Separate declares the call as deliberately
-	// outside a transaction, so that a Guard on the pool does not check it again.
+	// The call runs on the pool, unless the router has returned an error. OutsideTransaction keeps a Guard on the pool
+	// from checking the call again.
 	ctx = txmark.OutsideTransaction(ctx)
 
 	// Only a dry run has an observer. It logs how the call would behave differently in a transaction.
@@ -179,7 +179,7 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 // beginOnPool begins a transaction on the pool, separate from any unit of work. observer is nil except in a dry run,
 // where it logs how the transaction would behave differently as a savepoint.
 func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *ambient.Observer) (pgx.Tx, error) {
-	// The router has accepted the call, so Separate keeps a Guard on the pool from checking it again.
+	// The router has accepted the call, so OutsideTransaction keeps a Guard on the pool from checking it again.
 	tx, err := db.pool.BeginTx(txmark.OutsideTransaction(ctx), opts)
 	if err != nil {
 		return tx, err

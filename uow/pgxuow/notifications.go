@@ -18,8 +18,7 @@ func (b beginner) Pool() any { return b.pool }
 
 // ExecOnPool sends a NOTIFY for package notify, outside any transaction.
 func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
-	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
-	// it.
+	// Without OutsideTransaction, a [Guard] on the pool could reject the call for bypassing a unit of work.
 	_, err := b.pool.Exec(txmark.OutsideTransaction(ctx), statement)
 	return err
 }

@@ -55,8 +55,9 @@ func (s statusRange) accepts(value int) bool {
 // position of a status code, and codes holds the numbers that placeholders have replaced. restoreStatusCodes updates
 // the offsets in codes.
 //
-// Any other value in such a position becomes ##. If it stayed #, the result would equal the previous version's
-// fingerprint, which as a filter also selects the errors with real status codes; see [Matches].
+// Any other value in such a position becomes ##. If it stayed #, the result would equal the fingerprint from before
+// status codes were restored. As a filter, that older form also selects the errors with real status codes; see
+// [Matches].
 func restoreStatusCodes(text []byte, codes []codeCandidate, classify func(text []byte, i int) statusRange) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
@@ -162,7 +163,7 @@ func statusRangeAfterKeyword(text, before, after []byte) statusRange {
 	case "http":
 		s = anyStatus
 
-		// net/http prefixes its errors with "http: ", so that form does not name a code.
+		// net/http prefixes its errors with "http: ", so a number after that prefix may be a quantity.
 		direct = direct && !bytes.HasSuffix(before, []byte(": "))
 
 	case "answered", "responded", "replied":

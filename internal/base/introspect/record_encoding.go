@@ -65,7 +65,7 @@ func SaveKafkaValues(ctx context.Context) string {
 // encode writes the same format as the loop in [SaveKafkaValues], but with few allocations, because it runs for every
 // record. A + is an escaped space.
 func (r *Record) encode() string {
-	b := make([]byte, 0, 160)
+	b := make([]byte, 0, 160) // room for the first three entries
 
 	b = append(b, "1=int32+"...)
 	b = strconv.AppendInt(b, int64(r.Partition), 10)

@@ -8,7 +8,8 @@ import (
 
 // The application's middlewares can change a message's ID or key, or split the message into several "parts". The outer
 // stages store a failed message, but only the inbox stage, inside those middlewares, sees the final key. This file
-// records the identity on both sides: [Delivery.RecordEntry] outside the middlewares, and [Delivery.ConfirmKey] inside them.
+// records the identity on both sides: [Delivery.RecordEntry] outside the middlewares, and [Delivery.ConfirmKey]
+// inside them.
 
 // Entry holds a message's IDs and key as they were before the application's middlewares ran.
 type Entry struct {
@@ -20,12 +21,12 @@ type Entry struct {
 	// delivers the message, and the ID of the stored row if the inbox does.
 	ID string
 	// IsRecorded is true once [Delivery.RecordEntry] has recorded the entry. Only middleware.Attempts does that,
-	// so Set stays false if that middleware is not used.
+	// so IsRecorded stays false if that middleware is not used.
 	IsRecorded bool
 }
 
-// RecordEntry records the identity of the message before the application's middlewares run. It also forgets the key and the
-// parts that an earlier attempt has confirmed.
+// RecordEntry records the identity of the message before the application's middlewares run. It also forgets the key
+// and the parts that an earlier attempt has confirmed.
 func (d *Delivery) RecordEntry(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -36,24 +37,24 @@ func (d *Delivery) RecordEntry(entry Entry) {
 	d.partIDs = nil
 }
 
-// Entry returns the identity recorded by Enter.
+// Entry returns the identity recorded by RecordEntry.
 func (d *Delivery) Entry() Entry {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.entry
 }
 
-// ConfirmKey records the deduplication key that was computed after the application's middlewares ran. It also collects the
-// IDs for [Delivery.PartIDs].
+// ConfirmKey records the deduplication key that was computed after the application's middlewares ran. It also
+// collects the IDs for [Delivery.PartIDs].
 //
-// If a middleware splits the message, Confirm is called for each part. A later key replaces the recorded one only if
-// the recorded one still has the delivered ID, [Entry.ID]. The first part with a new ID therefore stays recorded, so
+// If a middleware splits the message, ConfirmKey is called for each part. A later key replaces the recorded one only
+// if the recorded one still has the delivered ID, [Entry.ID]. The first part with a new ID therefore stays recorded, so
 // the outer stages can see that an ID was changed.
 func (d *Delivery) ConfirmKey(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	// The key of another consumer says nothing about this delivery. Before Enter, the entry has no consumer.
+	// The key of another consumer says nothing about this delivery. Before RecordEntry, the entry has no consumer.
 	if key.Consumer != d.entry.Key.Consumer {
 		return
 	}
@@ -73,7 +74,7 @@ func (d *Delivery) ConfirmKey(key inbox.Key) {
 	}
 }
 
-// PartIDs returns the message IDs that Confirm has received, if a middleware has split the message. It returns nil
+// PartIDs returns the message IDs that ConfirmKey has received, if a middleware has split the message. It returns nil
 // if they were all the same.
 func (d *Delivery) PartIDs() []string {
 	d.mu.Lock()
@@ -81,7 +82,7 @@ func (d *Delivery) PartIDs() []string {
 	return slices.Clone(d.partIDs)
 }
 
-// HasPartWithOwnID reports whether one of the Parts has the ID with which the message was delivered or stored. Once
+// HasPartWithOwnID reports whether one of the parts has the ID with which the message was delivered or stored. Once
 // that part commits, the whole message looks processed, although its other parts may not have run. Package rewriting
 // then takes extra steps to keep those parts.
 func (d *Delivery) HasPartWithOwnID() bool {
@@ -89,7 +90,7 @@ func (d *Delivery) HasPartWithOwnID() bool {
 	defer d.mu.Unlock()
 
 	return slices.ContainsFunc(d.partIDs, func(id string) bool {
-		if id == "" {
+		if id == "" { // would match the IDs below that are not set
 			return false
 		}
 		if d.Stored != nil && id == d.Stored.DeliveredID {
@@ -99,16 +100,16 @@ func (d *Delivery) HasPartWithOwnID() bool {
 	})
 }
 
-// ConfirmedKey returns the key recorded by Confirm, and whether there is one.
+// ConfirmedKey returns the key recorded by ConfirmKey, and whether there is one.
 func (d *Delivery) ConfirmedKey() (inbox.Key, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.confirmedKey, d.confirmedKey.Consumer != ""
 }
 
-// ClaimFirstPart reports whether id equals the first ID passed to ClaimFirstPart during this delivery; the first call records it. If
-// a middleware splits a message into several, this identifies the first of them, which alone may take the ID that is
-// stored in the message's row.
+// ClaimFirstPart records id if this is the delivery's first call, and reports whether id is the recorded ID. If a
+// middleware splits a message, this identifies the first part, which alone may take the ID that is stored in the
+// message's row.
 func (d *Delivery) ClaimFirstPart(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

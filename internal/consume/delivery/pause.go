@@ -47,8 +47,8 @@ func PauseWatcherIn(ctx context.Context) *Delivery {
 	return d
 }
 
-// RecordPauseStop records whether a pause has stopped the latest run of msg. It replaces the record of an earlier run of msg,
-// because a middleware can retry the message successfully after the pause has ended.
+// RecordPauseStop records whether a pause has stopped the latest run of msg. It replaces the record of an earlier run
+// of msg, because a middleware can retry the message successfully after the pause has ended.
 func (d *Delivery) RecordPauseStop(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

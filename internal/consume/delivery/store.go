@@ -46,7 +46,7 @@ type Details struct {
 	// Grace is a period that starts at the message's first failure. If the failure being recorded
 	// falls within it, the message's attempt count is not incremented.
 	Grace time.Duration
-	// Earliest, if set, returns the minimum total backoff of a message that has failed the given
+	// MinTotalBackoff, if set, returns the minimum total backoff of a message that has failed the given
 	// number of times. If less time has passed since the message's first failure, the broker has
 	// redelivered it early, so a new failure does not increment the attempt count.
 	MinTotalBackoff func(attempts int) time.Duration
@@ -56,31 +56,32 @@ type Details struct {
 	Tenant string
 	// CountsInAdvance is set if Fail counts a delivery before its handler runs, so there is no error yet.
 	CountsInAdvance bool
-	// Copy, if set, is the broker's message whose failure Fail or Postpone records. If the retry queue already holds
+	// BrokerMessage, if set, is the message whose failure Fail or Postpone records. If the retry queue already holds
 	// that message unchanged, those methods leave the count and due time of its row alone, and return
 	// [ErrAlreadyStored] or [ErrRowLeased].
 	BrokerMessage *inbox.Postponed
-	// SkipsStored is set if the caller's handler receives no messages from the retry queue. The rule of Copy then
-	// applies only to a row that is leased or not due yet, because such a row shows that another handler works on it. A
-	// row that is already due, such as a replay, may never be delivered, so the caller cannot rely on it.
+	// SkipsStored is set if the caller's handler receives no messages from the retry queue. The rule of BrokerMessage
+	// then applies only to a row that is leased or not due yet, because such a row shows that another handler works on
+	// it. A row that is already due, such as a replay, may never be delivered, so the caller cannot rely on it.
 	SkipsStored bool
-	// Number, if set, is the attempt number with which the delivery was counted before its handler ran. Fail and
-	// Postpone return no higher number, although other deliveries of the message may have raised the count since.
+	// MaxReturnedCount, if set, is the attempt number with which the delivery was counted before its handler ran. Fail
+	// and Postpone return no higher number, although other deliveries of the message may have raised the count since.
 	MaxReturnedCount int
-	// RetainFirstCount keeps Uncount from removing a count of 1. It is set if the delivery repeats a stored message, to which
-	// that count belongs.
+	// RetainFirstCount keeps Uncount from removing a count of 1. It is set if the delivery repeats a stored message,
+	// to which that count belongs.
 	RetainFirstCount bool
-	// IDStability decides whether a message with a provisional identity may replace a row with its ID.
+	// IDStability decides whether a message may replace a row with its ID while a middleware could still change that ID.
 	IDStability IDStability
 	// ProtectOtherPayload forbids replacing a row that has the same ID but another payload.
 	ProtectOtherPayload bool
 	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
 	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
 	MovedFrom string
-	// MessageID, if set, is the ID under which Bury records the dead hook, so that the hook commits only once. It can
-	// differ from RowID, the ID of the dead row. A hook that has committed under FormerID does not run again either. If
-	// Bury receives another ID than RowID, a wrapper of the store has changed the ID. Bury then ignores MessageID and
-	// FormerID, which could belong to another message.
+	// MessageID, if set, is the ID under which Bury records the dead hook, so that the hook commits only once. FormerID,
+	// if set, is an earlier ID of the same message. A hook that has committed under it does not run again either.
+	//
+	// RowID is the ID of the dead row, which can differ from MessageID. If Bury receives another ID than RowID, a wrapper
+	// of the store has changed the ID. Bury then ignores MessageID and FormerID, which could belong to another message.
 	MessageID, FormerID, RowID string
 	// KeysStable is set if the application's middlewares are known to leave tenants and idempotency keys unchanged.
 	// Bury can then deduplicate the dead hook under a key that was computed before those middlewares.
@@ -96,8 +97,8 @@ type Details struct {
 	LimitHook func(context.Context) context.Context
 }
 
-// ToPostponed returns the argument of the store's Postpone and Behind methods. It has the payload and metadata with which
-// the delivery began, because the retry passes through the application's middlewares again.
+// ToPostponed returns the argument of the store's Postpone and Behind methods. It has the payload and metadata with
+// which the delivery began, because the retry passes through the application's middlewares again.
 func (d *Delivery) ToPostponed(key inbox.Key, topic string, details Details) inbox.Postponed {
 	return inbox.Postponed{
 		Key:         key,
@@ -109,9 +110,9 @@ func (d *Delivery) ToPostponed(key inbox.Key, topic string, details Details) inb
 	}
 }
 
-// IDStability describes what a consumer's middlewares have done to message IDs in this process. The store needs it if a message
-// has the ID of a stored row: if a middleware may change IDs, the two can be different messages, and must not share the
-// row. See identity.Compare.
+// IDStability describes what a consumer's middlewares have done to message IDs in this process. The store needs it if a
+// message has the ID of a stored row: if a middleware may change IDs, the two can be different messages, and must not
+// share the row. See identity.Compare.
 type IDStability int
 
 const (

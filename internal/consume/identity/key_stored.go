@@ -45,7 +45,7 @@ func (p keyPart) chooseOrCombine(storedIsEstimate bool) string {
 // chooseTenantOrKey returns the tenant or idempotency key to use for a retry from the inbox. confirmed is
 // true if an earlier delivery used the stored value to deduplicate this message.
 func (p keyPart) chooseTenantOrKey(s *delivery.Stored, confirmed bool) string {
-	// An operator's edit can have changed what the key functions return.
+	// An operator's edit can have changed what the key functions return, so an unconfirmed stored value may be outdated.
 	edited := s.Edited && !s.KeyConfirmed
 
 	switch {
@@ -54,8 +54,8 @@ func (p keyPart) chooseTenantOrKey(s *delivery.Stored, confirmed bool) string {
 		return p.afterMiddlewares
 	case s.RecomputeKey && (confirmed || p.afterMiddlewares == p.beforeMiddlewares):
 		// The stored message alone yields the key, so prefer the recomputed value: the application may have corrected
-		// its key function. The condition excludes a new message to which a middleware has given another key, because
-		// that message must not fall back to the stored value.
+		// its key function. If the result is empty, the stored value applies. That fallback would be wrong if the value
+		// is unconfirmed and a middleware has changed it, because the middleware may have passed on another message.
 		return cmp.Or(p.afterMiddlewares, p.stored)
 	case confirmed || edited:
 		// Either a delivery has already deduplicated the message under the stored value, or the message was edited
@@ -63,8 +63,8 @@ func (p keyPart) chooseTenantOrKey(s *delivery.Stored, confirmed bool) string {
 		return p.stored
 	}
 
-	// A row has a confirmed key or an InnerID once its message has passed the middlewares. A row with a generated ID is
-	// not treated as an estimate either, so its retry may replace the stored value.
+	// A row has a confirmed key or an InnerID once its message has passed the middlewares, so its value is then no
+	// estimate. A row with a generated ID is treated the same way, so its retry may replace the stored value.
 	storedIsEstimate := !s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID
 	return p.chooseOrCombine(storedIsEstimate)
 }
@@ -103,7 +103,9 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, isF
 
 	// The stored tenant and idempotency key count as confirmed only for the message ID with which they were computed.
 	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
-	// A retry that computes no tenant keeps the stored one.
+
+	// An empty tenant never replaces the stored one. An empty idempotency key can, and the message is then deduplicated
+	// only by its ID.
 	key.Tenant = cmp.Or(tenant.chooseTenantOrKey(s, confirmed), key.Tenant)
 	key.IdempotencyKey = idempotencyKey.chooseTenantOrKey(s, confirmed)
 
@@ -128,7 +130,7 @@ func retryID(s *delivery.Stored, entryID, currentID string, isFirstPart bool) st
 		storedID = MessageIDOfRow(storedID, s.Origin)
 	}
 
-	if !ValidID(currentID) {
+	if !ValidID(currentID) { // the retry has computed no ID under which it could be deduplicated
 		return storedID
 	}
 

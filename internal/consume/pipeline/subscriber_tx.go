@@ -96,9 +96,9 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	return with, found
 }
 
-// Interruption returns an error if the delivery of ctx was interrupted for using the transaction. Call it before and after the
-// handler, inside the handler's own transaction. The handler may ignore the errors of its statements and return nil,
-// and its inbox row must not commit then. s may be nil.
+// Interruption returns an error if the delivery of ctx was interrupted for using the transaction. Call it before and
+// after the handler, inside the handler's own transaction. The handler may ignore the errors of its statements and
+// return nil, and its inbox row must not commit then. s may be nil.
 func (s *SubscriberTx) Interruption(ctx context.Context) error {
 	if s == nil {
 		return nil
@@ -106,8 +106,8 @@ func (s *SubscriberTx) Interruption(ctx context.Context) error {
 
 	if w, ok := ctx.Value(s).(*txWatch); ok {
 		if err := w.interruption.Load(); err != nil {
-			// The interruption is not the handler's failure. Excuse marks the error as the library's own, so that it
-			// does not count as an attempt after it has passed through the application's code.
+			// The interruption is not the handler's failure. The mark keeps the error from counting as an attempt after
+			// it has passed through the application's code.
 			return MarkAsLibraryError(*err)
 		}
 	}
@@ -147,7 +147,7 @@ func (s *SubscriberTx) interruptOnTxUse(next message.HandlerFunc) message.Handle
 		w := s.startWatch(msg)
 		if last, ok := s.lastInterruptedUUID.Load().(string); ok && last == id {
 			// This is the redelivery of an interrupted message, which the application's middlewares have already seen.
-			// A middleware that deduplicates would now ack it without calling the handler. The mark makes
+			// A middleware that deduplicates would now ack it without calling the handler. MarkPassedOn makes
 			// middleware.Attempts treat such an ack as a failure, so that the unprocessed message is not lost.
 			delivery.FromContext(w).MarkPassedOn()
 		}
@@ -188,7 +188,7 @@ func (w *txWatch) Value(key any) any {
 
 	value := w.Context.Value(key)
 
-	// Ignore a value that cannot be the transaction, unless its type cannot be recognized (Unreadable). A nil value is
+	// Ignore a value that cannot be the transaction, unless its type cannot be recognized. A nil value is
 	// not ignored, because it can be the result of a TxFromContext that has found no transaction.
 	_, isTx := value.(rollbacker)
 	unrelated := !isTx && value != nil && !w.owner.TxTypeUnknown.Load()

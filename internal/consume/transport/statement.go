@@ -29,6 +29,9 @@ type statedProperties struct {
 const configuredDepth = -1
 
 // statedValue is the value of one property, with its source. The zero value means that nothing states the property.
+//
+// [Inspect] needs the source, because the sources prove different things. For example, InOrder describes only one
+// subscription, and a wrapper might not use the subscriber inside it.
 type statedValue[T comparable] struct {
 	value          T
 	depth          int  // of the layer that states value
@@ -111,6 +114,7 @@ func readStatedProperties(config public.Properties, topic string, attempts int, 
 	return s
 }
 
+// mergeLayer calls [statedValue.merge] for each property that the layer at depth can state.
 func (s *statedProperties) mergeLayer(depth int, own, methods, inherited public.Properties) {
 	// merge ignores an ordering that is only inherited, in favor of InOrder. If the layer has no InOrder, that would
 	// leave no ordering at all, so the inherited one counts as the layer's own.
@@ -131,7 +135,8 @@ func propertiesOf(layer message.Subscriber, topic string) public.Properties {
 	return public.Properties{}
 }
 
-// propertyMethods returns the results of the optional methods that each state one property.
+// propertyMethods returns the results of the optional methods that each state one property. A negative result becomes
+// 0, which means that the property is not stated.
 func propertyMethods(layer message.Subscriber, attempts int) (p public.Properties) {
 	if s, ok := layer.(interface{ InOrder() bool }); ok {
 		p.Ordering = public.Unordered
@@ -149,7 +154,7 @@ func propertyMethods(layer message.Subscriber, attempts int) (p public.Propertie
 	}
 
 	if s, ok := layer.(interface{ DeadLetters(attempts int) bool }); ok && s.DeadLetters(attempts) {
-		p.Nack = public.NackDeadLetters // false does not prove that a nack requeues
+		p.Nack = public.NackDeadLetters // if DeadLetters returns false, a nack may still not requeue
 	}
 
 	return p

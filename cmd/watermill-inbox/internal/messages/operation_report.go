@@ -31,7 +31,7 @@ func (o operation) explainRow(row rowStatus, outcome string) string {
 // skipsAsAlreadyDue reports whether o is a retry command that skips row because it is already due.
 //
 // Only the retry commands have an alreadyDueHint. They apply to every retrying row whose due time is in the future, so
-// a retrying row that they skip is due.
+// a retrying row that they skip is due. The caller must already know that o skips row.
 func (o operation) skipsAsAlreadyDue(row rowStatus) bool {
 	return o.alreadyDueHint != "" && (isDueWithoutFailure(row.state) || row.state == stateRetrying)
 }
@@ -105,7 +105,8 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 	o.noteRenumbering(app, rows)
 }
 
-// showChanged prints the result of a bulk change, such as "2 of 3 messages replayed".
+// showChanged prints the result of a bulk change, such as "2 of 3 messages replayed". changed.Skipped counts only the
+// reused- rows that a replay by filter has left out, and not the other skipped rows.
 func showChanged(app *cli.App, o operation, changed changedJSON) error {
 	return app.Print(changed, func(w io.Writer) {
 		line := fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle)
