@@ -40,7 +40,7 @@ func (c *console) readFailures(ctx context.Context, f filter) (found failureGrou
 	}
 
 	// The goroutine writes only found.outbox, and this function reads that field only after it has received the result.
-	outbox := runInBackground(func() (err error) {
+	outboxDone := runInBackground(func() (err error) {
 		// Outbox messages have no consumer, so a filter by consumer excludes them all.
 		if c.outbox != nil && f.Consumer == "" {
 			found.outbox, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
@@ -52,7 +52,7 @@ func (c *console) readFailures(ctx context.Context, f filter) (found failureGrou
 		found.inbox, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
 	}
 
-	outboxErr := <-outbox
+	outboxErr := <-outboxDone
 	if err := errors.Join(err, outboxErr); err != nil {
 		return failureGroups{}, err // a partial result would look complete
 	}

@@ -125,10 +125,10 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 			return o, errors.New("no message is selected")
 		}
 
-		t, _ := lookupTab(o.box, o.listState)
+		list, _ := lookupTab(o.box, o.listState) // lookupAction has chosen the state, so its tab exists
 
 		// Reject a filter that the list's scan would ignore, because the action would then change too many messages.
-		if err := o.filter.checkSupportedBy(t); err != nil {
+		if err := o.filter.checkSupportedBy(list); err != nil {
 			return o, err
 		}
 	}
@@ -273,8 +273,8 @@ func (o workOrder) Describe() string {
 	}
 
 	if o.filter.timeRange.isSet() {
-		t, _ := lookupTab(o.box, o.listState)
-		text += ", " + t.TimePhrase() + " " + o.filter.Period()
+		list, _ := lookupTab(o.box, o.listState)
+		text += ", " + list.TimePhrase() + " " + o.filter.Period()
 	}
 
 	return text

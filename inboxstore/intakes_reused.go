@@ -30,10 +30,11 @@ func (q intakeQueue) appendSuperseding(
 	msg *message.Message,
 	known *record,
 ) (results []outboxstore.Result, keptKnown bool, err error) {
-	var moved *record // as it was before the move
-	if cause := q.reportReuse(msg, known); cause != nil {
+	var beforeMove *record // nil unless the row of known has moved
+	cause := q.reportReuse(msg, known)
+	if cause != nil {
 		err := writeInSavepoint(ctx, q.db, func(ctx context.Context, escape escapeFunc) (err error) {
-			moved, err = q.moveToReusedID(ctx, known, cause, escape)
+			beforeMove, err = q.moveToReusedID(ctx, known, cause, escape)
 			return err
 		})
 		if err != nil {
@@ -47,13 +48,13 @@ func (q intakeQueue) appendSuperseding(
 	}
 
 	// A message that is skipped because of its idempotency key supersedes nothing, so the dead row gets its ID back.
-	if moved != nil && results[0].Outcome != outboxstore.Enqueued {
+	if beforeMove != nil && results[0].Outcome != outboxstore.Enqueued {
 		err := writeInSavepoint(ctx, q.db, func(ctx context.Context, escape escapeFunc) error {
-			return q.intakes.relabel(ctx, moved, escape)
+			return q.intakes.relabel(ctx, beforeMove, escape)
 		})
 		return results, false, wrap("accept", err)
 	}
-	return results, moved != nil, nil
+	return results, beforeMove != nil, nil
 }
 
 // reportReuse tells the router if msg supersedes known. A non-nil result is not a failure. It means that known must
@@ -72,12 +73,12 @@ func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 		return false
 	}
 
-	in := &q.opts.Intake
-	from := known.origin.Intake
+	incoming := &q.opts.Intake
+	dead := known.origin.Intake
 
 	// If both messages have idempotency keys, the keys decide whether they differ. Otherwise the payloads decide.
-	if in.IdempotencyKey != "" && from.IdempotencyKey != "" {
-		return in.IdempotencyKey != from.IdempotencyKey || in.Tenant != from.Tenant
+	if incoming.IdempotencyKey != "" && dead.IdempotencyKey != "" {
+		return incoming.IdempotencyKey != dead.IdempotencyKey || incoming.Tenant != dead.Tenant
 	}
 
 	// The digest is that of the broker's payload. A requeue from the dead-letter topic has the stored payload
@@ -85,7 +86,7 @@ func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 	if isDeadLetter(msg) && bytes.Equal(msg.Payload, known.message.Payload) {
 		return false
 	}
-	return !bytes.Equal(in.Digest, from.Digest)
+	return !bytes.Equal(incoming.Digest, dead.Digest)
 }
 
 // moveToReusedID gives the dead row of known a "reused-" ID and the error cause. It returns the row as it was before,

@@ -173,8 +173,8 @@ func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure,
 		r := o.records.retryingOrDead(id)
 		row := o.dedup.rows[id]
 		tenantUnknown := r != nil && r.key.Tenant == "" && mayHaveTenant(r.origin)
-		superseded := row != nil && row.lockedBy == nil
-		if !tenantUnknown || superseded {
+		hasCommittedInboxRow := row != nil && row.lockedBy == nil
+		if !tenantUnknown || hasCommittedInboxRow {
 			continue
 		}
 
@@ -214,7 +214,7 @@ func (o *memoryOperator) eraseCallersMessage(
 		return plan.counts, nil
 	}
 
-	afterCommit := func(ctx context.Context) error {
+	eraseAfterCommit := func(ctx context.Context) error {
 		return o.work.AfterEnd(ctx, func(committed bool) {
 			o.mu.Lock()
 			defer o.mu.Unlock()
@@ -227,7 +227,9 @@ func (o *memoryOperator) eraseCallersMessage(
 			// A transaction's callbacks run in reverse order, so the callback that unlocks the handler's new inbox
 			// row has not run yet. The plan ignores locked rows, and has therefore not asked to mark this one as
 			// erased.
-			if row := o.dedup.rows[id]; row != nil && row.lockedBy != nil && row.accepted == nil {
+			row := o.dedup.rows[id]
+			isNewInboxRow := row != nil && row.lockedBy != nil && row.accepted == nil
+			if isNewInboxRow {
 				plan.needsMarkRow = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
 
@@ -243,13 +245,13 @@ func (o *memoryOperator) eraseCallersMessage(
 		})
 
 	case delivery.InLease: // the transaction that finishes the message has not begun yet
-		deferred := caller.Defer(afterCommit)
+		deferred := caller.Defer(eraseAfterCommit)
 		if !deferred { // the handler has returned in the meantime
 			return o.eraseMessage(ctx, e, id)
 		}
 
 	default:
-		err = afterCommit(ctx)
+		err = eraseAfterCommit(ctx)
 	}
 
 	return plan.counts, err
@@ -338,7 +340,9 @@ func (o *memoryOperator) eraseAfterChange(
 		return inbox.EraseResult{}, errLockWait
 	}
 
-	if row := o.dedup.rows[change.identity()]; row != nil && row.lockedBy != nil && row.lockedBy != change.conn {
+	row := o.dedup.rows[change.identity()]
+	lockedByOther := row != nil && row.lockedBy != nil && row.lockedBy != change.conn
+	if lockedByOther {
 		return inbox.EraseResult{}, errLockWait
 	}
 

@@ -140,9 +140,9 @@ func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbo
 		return nil
 	}
 
-	// committed means that the hook must not run again. The loop still inserts the remaining inbox rows: if the message
+	// Even if the hook is skipped, the loop inserts all of its inbox rows: if the message
 	// is replayed and fails before the middlewares compute its IDs, only the ID of its stored row is checked.
-	committed := h.suppressed || (h.intake != nil && h.intake.Hooked)
+	skipHook := h.suppressed || (h.intake != nil && h.intake.Hooked)
 	for _, key := range h.keys() {
 		outcome, err := begin(ctx, key)
 		if err != nil {
@@ -150,14 +150,14 @@ func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbo
 		}
 
 		if outcome == inbox.Duplicate {
-			committed = true
+			skipHook = true
 		}
 		if outcome == inbox.InFlight { // the hook is running for a duplicate
 			return inbox.ErrInFlight
 		}
 	}
 
-	if committed {
+	if skipHook {
 		return nil
 	}
 
@@ -202,7 +202,8 @@ func (h *deadHook) keys() (keys []inbox.Key) {
 
 		// An idempotency key is unique among inbox rows, so only the first row holds it. A suppressed hook does not
 		// record it at all, because an accepted message with that key may still become dead and need its hook.
-		if id != key.MessageID || h.suppressed {
+		isFormerID := id != h.key.MessageID
+		if isFormerID || h.suppressed {
 			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
 		}
 		keys = append(keys, key)

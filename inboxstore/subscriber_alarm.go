@@ -95,10 +95,10 @@ func (a *alarm) addLater(due time.Duration) {
 // removePassed removes the times that have passed, and reports whether there were any.
 //
 // It advances a.next to the earliest time that remains. The caller holds a.mu.
-func (a *alarm) removePassed() (expired bool) {
+func (a *alarm) removePassed() (removed bool) {
 	now := time.Since(a.epoch)
 	for a.next != 0 && a.next <= now {
-		expired = true
+		removed = true
 		if len(a.later) == 0 {
 			a.next = 0
 			a.later = nil
@@ -114,7 +114,7 @@ func (a *alarm) removePassed() (expired bool) {
 		}
 	}
 
-	return expired
+	return removed
 }
 
 // resetTimer replaces the timer with one for the earliest time, if the queue has subscriptions. The caller holds a.mu.
@@ -124,7 +124,8 @@ func (a *alarm) resetTimer() {
 		a.timer = nil
 	}
 	if a.next != 0 && a.subscriptions > 0 {
-		a.timer = time.AfterFunc(a.next-time.Since(a.epoch), func() { a.update(0) })
+		const sameSubscriptions = 0
+		a.timer = time.AfterFunc(a.next-time.Since(a.epoch), func() { a.update(sameSubscriptions) })
 	}
 }
 
@@ -134,10 +135,11 @@ func (a *alarm) resetTimer() {
 func (a *alarm) update(delta int) {
 	a.mu.Lock()
 	a.subscriptions += delta
-	due := a.removePassed() && a.subscriptions > 0
+	mustWake := a.removePassed() && a.subscriptions > 0
 	a.resetTimer()
 	a.mu.Unlock()
-	if due {
+
+	if mustWake {
 		a.wake()
 	}
 }

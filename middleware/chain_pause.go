@@ -42,7 +42,8 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 	ctx := msg.Context()
 	consumer := c.Consumer(msg)
 	name := message.SubscriberNameFromCtx(ctx)
-	traits := transport.Inspect("", DefaultAttempts, transport.NamedSubscriber(name))
+	const unknownTopic = ""
+	traits := transport.Inspect(unknownTopic, DefaultAttempts, transport.NamedSubscriber(name))
 
 	// Safe means that the message can wait in its broker during the pause, so it need not be stored.
 	plan := pipeline.PausePlan{HoldLimit: cmp.Or(c.Policy.Hold, defaultHold), BrokerRetainsMessage: traits.KeepsBacklog()}
@@ -58,6 +59,9 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 	s := transport.SuspensionIn(ctx)
 	canSuspend := s != nil && delivery.FromContext(d.Context) == nil
 
+	isUnknownBroker := traits.Ordering == transport.Unknown
+	usesDefaultHold := c.Policy.Hold == 0
+
 	switch {
 	case canSuspend:
 		s.SuspendWhile(func() bool { return cache.Paused(context.Background(), consumer) })
@@ -69,7 +73,7 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 	case traits.DeliversSerially, c.Transaction.Joiner != nil:
 		// The subscriber may keep a transaction open while the message is unacked, so the hold is short.
 		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
-	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
+	case isUnknownBroker && usesDefaultHold && ctx.Done() != nil:
 		// Each nack could count toward a delivery limit of this unknown broker. The message therefore stays unacked
 		// without a limit, provided that the subscriber can end the wait by canceling ctx.
 		plan.HoldLimit = 0
@@ -112,7 +116,8 @@ func (c *chainBacklogs) holdSettings(msg *message.Message) delivery.OrderingPlan
 	found, ok := c.byHandler.Load(handler)
 	if !ok {
 		name := message.SubscriberNameFromCtx(msg.Context())
-		traits := transport.Inspect("", DefaultAttempts, transport.NamedSubscriber(name))
+		const unknownTopic = ""
+		traits := transport.Inspect(unknownTopic, DefaultAttempts, transport.NamedSubscriber(name))
 		found, _ = c.byHandler.LoadOrStore(handler, &subscription{Traits: traits})
 	}
 

@@ -117,7 +117,8 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 
 	if db != nil {
 		b.isPGX = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
-		if !b.isPGX && !b.unprepared && !b.driver.Load().UnsafePrepared {
+		mayPrepare := !b.isPGX && !b.unprepared && !b.driver.Load().UnsafePrepared
+		if mayPrepare {
 			b.statements = newStatementCache(db)
 		}
 	}
@@ -206,7 +207,8 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 		return b.beginOnPinnedConn(ctx, opts)
 	}
 	if b.watchedPool == nil {
-		return b.beginOn(ctx, opts, nil)
+		var unwatched *watchedConn
+		return b.beginOn(ctx, opts, unwatched)
 	}
 
 	err = b.watchedPool.acquireAndCall(ctx, func(watched *watchedConn) (err error) {

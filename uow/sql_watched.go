@@ -107,8 +107,9 @@ func (c *watchedConn) Close() error {
 	defer c.closeMu.Unlock()
 	defer c.link.Load().Cut()
 
-	if tx := c.txCtx.Swap(nil); tx != nil {
-		tx.conn.Store(nil)
+	txCtx := c.txCtx.Swap(nil)
+	if txCtx != nil {
+		txCtx.conn.Store(nil)
 	}
 
 	return c.Conn.Close()
@@ -117,12 +118,12 @@ func (c *watchedConn) Close() error {
 // newTxContext returns the context for beginTx, which only cancel cancels. It has the values of ctx until Close. c
 // stores the context, so that Close can cut its references to ctx and to c.
 func (c *watchedConn) newTxContext(ctx context.Context) (_ context.Context, cancel context.CancelFunc) {
-	own := new(txContext)
-	own.Context, cancel = context.WithCancel(own.values.WithoutCancel(ctx))
-	own.conn.Store(c)
-	c.link.Store(&own.values)
-	c.txCtx.Store(own)
-	return own, cancel
+	txCtx := new(txContext)
+	txCtx.Context, cancel = context.WithCancel(txCtx.values.WithoutCancel(ctx))
+	txCtx.conn.Store(c)
+	c.link.Store(&txCtx.values)
+	c.txCtx.Store(txCtx)
+	return txCtx, cancel
 }
 
 // beginTx is a [beginFunc] that sends BEGIN on c. After a success, it sets mustCloseAfterTx, so that whichever code

@@ -98,8 +98,8 @@ func (u *usage) restore(stored float64, elapsed int64) {
 	u.clockWentBack = elapsed < 0
 
 	elapsedSeconds := float64(max(0, elapsed)) / 1e6
-	left := stored - elapsedSeconds*u.rule.perSecond()
-	if left <= 0 || u.rule.Starts == 0 {
+	missing := stored - elapsedSeconds*u.rule.perSecond()
+	if missing <= 0 || u.rule.Starts == 0 {
 		u.usedTokens = 0
 		u.excessTokens = 0
 		return
@@ -108,9 +108,9 @@ func (u *usage) restore(stored float64, elapsed int64) {
 	excess := u.rule.tokensBeyondBurst(stored)
 	// The refilled tokens go to u.usedTokens first. Only what remains after that reduces the excess, and only in whole
 	// starts, because the next claim would credit a fraction to this rule.
-	refilled := math.Floor(max(0, excess-left))
-	u.usedTokens = max(0, left-excess)
-	u.excessTokens = excess - refilled
+	refilledExcess := math.Floor(max(0, excess-missing))
+	u.usedTokens = max(0, missing-excess)
+	u.excessTokens = excess - refilledExcess
 }
 
 // tokensToSave returns the value from which the next claim restores the usage.

@@ -199,7 +199,8 @@ func (c *conn) beforeStatement(query string) error {
 	// uow.Join runs a unit of work in the application's transaction, and begins with a savepoint named uow_N. From
 	// then on, reject statements that would end the transaction. FirstWords returns upper case, and stops at the
 	// digits. Setting hasRunStatement rejects DDL too, whose implicit commit would drop the savepoint.
-	if c.transaction != noTransaction && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
+	unitOfWorkJoins := c.transaction != noTransaction && words[0] == "SAVEPOINT" && words[1] == "UOW_"
+	if unitOfWorkJoins {
 		c.transaction = unitOfWorkTransaction
 		c.hasRunStatement = true
 	}

@@ -141,11 +141,11 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 			add(NATSAutoAck, !hasManualAck(options))
 		}
 
-		conn := "conn"
+		connField := "conn"
 		if !core {
-			conn = "conn.conn" // with JetStream, a wrapper holds the *nats.Conn
+			connField = "conn.conn" // with JetStream, a wrapper holds the *nats.Conn
 		}
-		add(NATSReconnectLimit, limitsReconnects(r, conn))
+		add(NATSReconnectLimit, limitsReconnects(r, connField))
 
 	case "jetstream.Publisher", "jetstream.Subscriber":
 		add(NATSReconnectLimit, limitsReconnects(r, "nc"))
@@ -178,9 +178,9 @@ func hasManualAck(options reflect.Value) bool {
 	return false
 }
 
-// limitsReconnects reports whether the *nats.Conn in the field conn eventually stops reconnecting.
+// limitsReconnects reports whether the *nats.Conn in the field connField eventually stops reconnecting.
 //
 // A negative MaxReconnect means no limit.
-func limitsReconnects(r *fieldReader, conn string) bool {
-	return r.int(conn+".Opts.MaxReconnect") >= 0 || !r.bool(conn+".Opts.AllowReconnect")
+func limitsReconnects(r *fieldReader, connField string) bool {
+	return r.int(connField+".Opts.MaxReconnect") >= 0 || !r.bool(connField+".Opts.AllowReconnect")
 }

@@ -60,23 +60,23 @@ func UnreadableWarning(err error, consequence string) logline.Risk {
 // With different topologies, the published messages may not reach the subscriber's queue, and RabbitMQ can drop them
 // without an error.
 func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
-	publishers := unwrap.Layers(publisher)
-	layers, _ := unwrapLayers(subscribers)
+	publisherLayers := unwrap.Layers(publisher)
+	subscriberLayers, _ := unwrapLayers(subscribers)
 
-	publisherDepth := slices.IndexFunc(publishers, func(p message.Publisher) bool {
+	publisherDepth := slices.IndexFunc(publisherLayers, func(p message.Publisher) bool {
 		return introspect.TransportName(p) == "amqp.Publisher"
 	})
-	subscriberDepth := slices.IndexFunc(layers, isRabbitMQ)
+	subscriberDepth := slices.IndexFunc(subscriberLayers, isRabbitMQ)
 	if publisherDepth < 0 || subscriberDepth < 0 {
 		return false, nil
 	}
 
-	publishesToExchange, err := introspect.AMQPUsesExchange(publishers[publisherDepth])
+	publishesToExchange, err := introspect.AMQPUsesExchange(publisherLayers[publisherDepth])
 	if err != nil {
 		return false, err
 	}
 
-	consumesFromExchange, err := introspect.AMQPUsesExchange(layers[subscriberDepth])
+	consumesFromExchange, err := introspect.AMQPUsesExchange(subscriberLayers[subscriberDepth])
 	if err != nil {
 		return false, err
 	}

@@ -44,10 +44,10 @@ func NewPublishErrors(work *uow.UnitOfWork) *PublishErrors {
 func (p *PublishErrors) Record(ctx context.Context, errs []PublishError) error {
 	// If the database's encoding cannot represent an error's text, RetryEscaped calls the function again, and text then
 	// escapes that string. The clone keeps the caller's errors unchanged.
-	return storage.RetryEscaped(func(text func(string) string) error {
+	return storage.RetryEscaped(func(escape func(string) string) error {
 		errs := slices.Clone(errs)
 		for i := range errs {
-			errs[i].Error = text(errs[i].Error)
+			errs[i].Error = escape(errs[i].Error)
 		}
 		return p.exec(ctx, "record", errs)
 	})
@@ -77,12 +77,12 @@ func (p *PublishErrors) DeleteAllObsolete(ctx context.Context) error {
 		// The statement returns a page of row numbers, and whether the error of each is obsolete.
 		var obsolete []int64
 		scanSeq := func(scan sqlrun.Scan) (seq int64, err error) {
-			var gone bool
-			if err := scan(&seq, &gone); err != nil {
+			var isObsolete bool
+			if err := scan(&seq, &isObsolete); err != nil {
 				return seq, err
 			}
 
-			if gone {
+			if isObsolete {
 				obsolete = append(obsolete, seq)
 			}
 			return seq, nil

@@ -62,7 +62,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 
 	var rescans []chunkTask
 	for _, tasks := range [][]chunkTask{active, drained} {
-		deleted, needed, err := s.runTasks(ctx, tasks)
+		deleted, newRescans, err := s.runTasks(ctx, tasks)
 		total += deleted
 		if err != nil {
 			return total, err
@@ -73,7 +73,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			return total, nil
 		}
 
-		rescans = append(rescans, needed...)
+		rescans = append(rescans, newRescans...)
 	}
 
 	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
@@ -118,7 +118,8 @@ func (s *Series) runTasks(ctx context.Context, tasks []chunkTask) (deleted int64
 		}
 		deleted += n
 
-		if task.chunk.From != (Cursor{}) {
+		startedAtCursor := task.chunk.From != (Cursor{})
+		if startedAtCursor {
 			// The rescan may delete only what is left of this kind's limit. It keeps the chunk's cutoff, so that newly
 			// expired rows cannot prolong the series.
 			task.chunk.From = Cursor{}

@@ -98,9 +98,9 @@ func (w *Watcher) isRewritten() bool {
 
 	// A stored message can have a row with a generated ID. Its own ID is then the ID with which it was delivered.
 	isDeliveredID := r.Details.DeliveredID != "" && id == r.Details.DeliveredID
-	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || isDeliveredID
+	isOwnID := id == r.Key.MessageID || id == d.Entry().Key.MessageID || isDeliveredID
 
-	return confirmed && (!own || d.PartIDs() != nil)
+	return confirmed && (!isOwnID || d.PartIDs() != nil)
 }
 
 // Run calls next, which runs the application's middlewares and the handler. It then records whether those middlewares
@@ -136,8 +136,8 @@ func (w *Watcher) ExamineFailure(cause error) error {
 
 	// Only an accepted message has a Claim. If its run has passed the inbox stage (SucceededInside), that run has finished
 	// its row, so a nack would not repeat the delivery. The check must therefore outlast an outage.
-	finished := w.Entered.Key.Claim != nil && d.Result().SucceededInside
-	if finished {
+	rowIsFinished := w.Entered.Key.Claim != nil && d.Result().SucceededInside
+	if rowIsFinished {
 		return w.Host.RetryUntilAvailable(w.examineMiddlewareFailure)
 	}
 
@@ -178,7 +178,7 @@ func (w *Watcher) examineMiddlewareFailure() error {
 		}
 	}
 
-	if _, kept := c.mayHaveMoreParts.Get(key); kept {
+	if _, found := c.mayHaveMoreParts.Get(key); found {
 		w.assumesSplitting = true
 	}
 
@@ -218,7 +218,8 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 	if err != nil {
 		return handled, err
 	}
-	if state != "" {
+	isFinal := state != "" // handled or canceled
+	if isFinal {
 		return handled, nil
 	}
 

@@ -110,7 +110,8 @@ func (s *Scan) nextLocked(now time.Time) Position {
 
 	// keyMark.expiresAt is in the future only if a scan has reached the last key since the last periodic full claim.
 	coveredAllKeys := now.Before(s.keyMark.expiresAt) && p.AfterKey == "" && !p.FindKeysByDueTime
-	p.AllowShortcuts = !periodic && !s.shortcutsSuspended && s.lastRowCount > 0 && coveredAllKeys
+	hasClaimedRows := s.lastRowCount > 0
+	p.AllowShortcuts = !periodic && !s.shortcutsSuspended && hasClaimedRows && coveredAllKeys
 
 	return p
 }
@@ -200,15 +201,15 @@ func (s *Scan) ResumeAfter(rows []Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	keyless := slices.IndexFunc(rows, func(r Row) bool { return r.Key == "" })
+	firstKeyless := slices.IndexFunc(rows, func(r Row) bool { return r.Key == "" })
 
 	// The mark applies only to rows without an ordering key.
-	if keyless < 0 {
+	if firstKeyless < 0 {
 		return
 	}
 
 	// Move the mark back to any of these rows, and then forward to the newest of them.
-	s.dueMark = rows[keyless].Due
+	s.dueMark = rows[firstKeyless].Due
 	s.recordClaimedRows(rows)
 }
 
@@ -250,9 +251,9 @@ func (s *Scan) recordClaimedRows(rows []Row) {
 	}
 	s.keyMark.recordHighestClaimed(rows)
 
-	for _, c := range rows {
-		if c.Key == "" {
-			s.dueMark = max(s.dueMark, c.Due)
+	for _, row := range rows {
+		if row.Key == "" {
+			s.dueMark = max(s.dueMark, row.Due)
 		} else {
 			s.sawKeys = true
 		}
