@@ -22,7 +22,7 @@ import (
 // messages.
 type failureGroups struct {
 	inbox, outbox inbox.Failures
-	readAt        time.Time // set by the sampler
+	readAt        time.Time // set by the sampler, so that the report can show the age of the groups
 }
 
 // all returns the groups of the inbox and the outbox in one list, largest first.
@@ -77,7 +77,7 @@ func (c *console) serveFailures(w http.ResponseWriter, r *http.Request, a Access
 		return
 	}
 
-	// The consumer or topic may have been pasted with surrounding spaces.
+	// If nothing matches, try without surrounding spaces, which may have been pasted with the consumer or topic.
 	if len(found.all().Groups) == 0 && f != f.withTrimmedNames() {
 		f = f.withTrimmedNames()
 		found, err = c.readFailures(ctx, f)

@@ -41,7 +41,7 @@ type workOrder struct {
 	Changed int       // messages changed so far
 	Skipped int       // "reused-" rows skipped so far
 
-	// listed, if set, holds the numbers of the messages that were in the list when the confirmation page was
+	// listedSeqs, if set, holds the numbers of the messages that were in the list when the confirmation page was
 	// loaded. If the list was too long to record in full, unlistedAfter is the cursor at which that page stopped.
 	// [workOrder.wasListedAtConfirmation] decides whether the action covers the messages after that cursor.
 	listedSeqs    numberSet
@@ -162,8 +162,8 @@ func parseConfirmationPoint(v url.Values) (at time.Time, lastSeq int64, err erro
 	return time.UnixMicro(micros), lastSeq, nil
 }
 
-// parseSelectedNumbers parses the numbers of the messages that the user has selected, which may be at most one page of
-// the stores.
+// parseSelectedNumbers parses the numbers of the messages that the user has selected, of which there may be at most
+// [outboxstore.MaxPage].
 func parseSelectedNumbers(texts []string) (seqs []int64, _ error) {
 	if len(texts) > outboxstore.MaxPage {
 		return nil, errInvalidForm
@@ -250,7 +250,7 @@ func (o workOrder) Describe() string {
 	}
 
 	text := "in the " + o.box.name
-	if o.Name == "cancel" { // several lists offer it
+	if o.Name == "cancel" { // several lists offer this action, so name the list
 		text += ", in the state " + o.listState
 	}
 
@@ -295,9 +295,9 @@ func (o workOrder) rowsInApplicableState(rows []row) []row {
 // keepConfirmedRows returns the rows that an action on all matching messages counts or changes. It removes
 // the other rows in place, so the caller must not use the argument afterward.
 //
-// The rows come from a scan of the work order's list, so unlike [workOrder.rowsInApplicableState], it need not check
-// their state. It removes the rows of that list that the action cannot change, such as a message that only the broker
-// holds, and those that entered the list after the confirmation page was loaded.
+// The rows come from a scan of the work order's list, so unlike [workOrder.rowsInApplicableState], keepConfirmedRows
+// need not check their state. It removes the rows of that list that the action cannot change, such as a message that
+// only the broker holds, and those that entered the list after the confirmation page was loaded.
 func (o workOrder) keepConfirmedRows(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return !o.appliesToRow(r) || !o.wasListedAtConfirmation(r) })
 }
@@ -308,6 +308,7 @@ func (o workOrder) wasListedAtConfirmation(r row) bool {
 	// A higher number means that the message was stored or replayed after the page was loaded.
 	case o.Last > 0 && r.Seq > o.Last:
 		return false
+	// Without recorded numbers, only o.Last and the filter restrict the action.
 	case o.listedSeqs == nil || o.listedSeqs.has(r.Seq):
 		return true
 	}

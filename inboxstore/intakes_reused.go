@@ -19,11 +19,11 @@ import (
 // This file reports that case to the router, which logs message_id_reused. Under Strict, it also keeps the first
 // payload, as a dead letter whose ID begins with "reused-".
 
-// appendSuperseding appends msg to the target's queue. encoded is its envelope, with the delivery header. known is the
-// target's unprocessed row for the same message ID, or nil.
+// appendSuperseding appends msg to the target's queue. encoded is its envelope, whose metadata names the intake. known
+// is the target's unprocessed row for the same message ID, or nil.
 //
 // If msg supersedes known, it reports the reuse. Under Strict, it first moves known to a "reused-" ID, so that the
-// append does not overwrite it. keptKnown reports whether known has stayed there.
+// append does not overwrite it. keptKnown reports whether known still has that ID when the function returns.
 func (q intakeQueue) appendSuperseding(
 	ctx context.Context,
 	encoded outboxstore.Envelope,
@@ -57,8 +57,8 @@ func (q intakeQueue) appendSuperseding(
 	return results, beforeMove != nil, nil
 }
 
-// reportReuse tells the router if msg supersedes known. A non-nil result is not a failure. It means that known must
-// be kept as a "reused-" dead letter, and is the error to store with it.
+// reportReuse tells the router if msg supersedes known. A non-nil result, which only Strict causes, is not a failure.
+// It means that known must be kept as a "reused-" dead letter, and is the error to store with it.
 func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
 	if q.opts.Reuse == nil || !q.supersedes(msg, known) {
 		return nil
@@ -67,7 +67,7 @@ func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
 }
 
 // supersedes reports whether msg is a different message with the ID of known, a dead message from the same intake.
-// known may be nil.
+// known may be nil. isSameMessage compares only the intake and the ID.
 func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 	if known == nil || known.state != storedDead || !q.isSameMessage(known.origin.Intake) {
 		return false
@@ -81,16 +81,17 @@ func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 		return incoming.IdempotencyKey != dead.IdempotencyKey || incoming.Tenant != dead.Tenant
 	}
 
-	// The digest is that of the broker's payload. A requeue from the dead-letter topic has the stored payload
-	// instead, which the intake's middlewares or its function may have changed.
+	// The digest is that of the broker's payload. A requeue from the dead-letter topic has the stored payload instead,
+	// which the intake's middlewares or its function may have changed. The digests then differ, although the message is
+	// the same.
 	if isDeadLetter(msg) && bytes.Equal(msg.Payload, known.message.Payload) {
 		return false
 	}
 	return !bytes.Equal(incoming.Digest, dead.Digest)
 }
 
-// moveToReusedID gives the dead row of known a "reused-" ID and the error cause. It returns the row as it was before,
-// or nil if it has not moved the row.
+// moveToReusedID gives the dead row of known a "reused-" ID and the error cause. It returns the original version of the
+// row, or nil if it has not moved the row.
 func (q intakeQueue) moveToReusedID(
 	ctx context.Context,
 	known *record,
@@ -119,6 +120,7 @@ func (q intakeQueue) moveToReusedID(
 	from.MessageID = ""
 	moved.origin.Intake = &from
 
+	// findRecord selects the number and state of the target's row with the new ID. Only its existence matters here.
 	taken, err := q.db.Row(ctx, q.intakes.findRecord, []any{q.opts.Target, moved.key.MessageID}, new(int64), new(string))
 	if err != nil {
 		return nil, err

@@ -14,10 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file implements Erase for a Memory. For each message, the function planErasure decides what to change, and
-// applyErasure changes it: an unfinished or dead message is canceled, and all content and error texts are removed.
-// The inbox row stays, so that duplicates are still skipped. It is marked as erased, so that ForgetProcessed keeps
-// it and a rebuild cannot write the erased data again. A dry run only returns the plan's counts.
+// This file implements Erase for a Memory. For each message, planErasure decides what to change, and applyErasure
+// changes it: an unfinished or dead message is canceled, and all content and error texts are removed. The inbox row
+// stays, so that duplicates are still skipped. It is marked as erased, so that ForgetProcessed keeps it and a rebuild
+// cannot write the erased data again. A dry run only returns the plan's counts.
 //
 // "The mutex" is the one that all components of a Memory share. A message is "locked" while an open transaction
 // handles, cancels or reschedules it.
@@ -159,8 +159,9 @@ func (o *memoryOperator) selectMessages(consumer string, selected func(id string
 }
 
 // countUnattributed counts the messages in ids that an erasure by tenant misses although they may belong to the tenant.
-// These are retrying or dead messages that were stored before a middleware could compute their tenant. Erase
-// reports the number as [inbox.EraseResult.Unattributed].
+// These are retrying or dead messages that were stored before a middleware could compute their tenant. A message with a
+// committed inbox row is not counted, because the plan takes the tenant from that row. Erase reports the number as
+// [inbox.EraseResult.Unattributed].
 func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
 	if e.MessageID != "" {
 		return 0
@@ -190,7 +191,8 @@ func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure,
 
 // eraseCallersMessage schedules the erasure of a message that the caller of Erase is handling, and returns the counts
 // that it will have. Erasing the message now would have to wait for the caller's own transaction, or cancel the message
-// under its handler. The erasure therefore follows the commit that finishes the message.
+// under its handler. The erasure therefore follows the commit that finishes the message. Erase has returned by then, so
+// an error in planning that erasure is dropped.
 func (o *memoryOperator) eraseCallersMessage(
 	ctx context.Context,
 	caller eraseCaller,
@@ -238,7 +240,7 @@ func (o *memoryOperator) eraseCallersMessage(
 	}
 
 	switch caller.Mode {
-	case delivery.InDeadHook: // Bury marks the message as dead after the commit
+	case delivery.InDeadHook: // Bury marks the message as dead after the commit, and then runs this function
 		caller.Defer(func(ctx context.Context) error {
 			_, err := o.eraseMessage(context.WithoutCancel(ctx), e, id)
 			return err
@@ -250,16 +252,15 @@ func (o *memoryOperator) eraseCallersMessage(
 			return o.eraseMessage(ctx, e, id)
 		}
 
-	default:
+	default: // ctx carries the transaction that finishes the message
 		err = eraseAfterCommit(ctx)
 	}
 
 	return plan.counts, err
 }
 
-// planErasure returns the consumer's rows of a message, and the changes that e requires for them. It changes
-// nothing. The caller holds
-// the mutex.
+// planErasure returns the consumer's rows of a message, and the changes that e requires for them. It changes nothing.
+// The caller holds the mutex.
 func (o *memoryOperator) planErasure(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -346,7 +347,8 @@ func (o *memoryOperator) eraseAfterChange(
 		return inbox.EraseResult{}, errLockWait
 	}
 
-	// Erase has returned by the time of the commit, so no caller remains to receive the counts or an error.
+	// Erase has returned by the time of the commit, so no caller remains to receive the counts or an error. Until the
+	// transaction ends, a pendingErasure also makes other deliveries of the message wait.
 	change.pendingErasure = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
 
 	// If the caller's transaction cancels the message, the erasure does not count as canceling it.
@@ -359,8 +361,9 @@ func (o *memoryOperator) eraseAfterChange(
 }
 
 // eraseRows removes the data of a message that is processed or canceled, as plan selects it. It deletes the failure
-// count and any dead row or retry, and empties the accepted message and the originals that EditDead has saved. With
-// plan.needsMarkRow, it also flags the inbox row as erased. The caller holds the mutex.
+// count and any dead row or retry, and empties the accepted message and the originals, which are the versions that
+// EditDead has saved before an edit. With plan.needsMarkRow, it also flags the inbox row as erased. The caller holds
+// the mutex.
 func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	if plan.deletesFailureCount {
 		delete(o.records.failures, id)

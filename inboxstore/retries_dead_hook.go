@@ -30,7 +30,7 @@ type deadHook struct {
 	key          inbox.Key                             // the hook's inbox row
 	formerIDs    []string                              // the hook may have committed under these IDs
 	intake       *rowformat.Intake                     // the hook is also recorded under the name of this intake
-	ran          bool                                  // fn was called in the latest transaction
+	ran          bool                                  // fn was called in Bury's latest transaction; Bury resets it
 	// estimatedKey is the message's key with an estimated idempotency key, or nil. A message has only an estimate if it
 	// failed before the inbox middleware computed its key. The estimate can suppress the hook, but never discards the
 	// message.
@@ -44,8 +44,8 @@ type deadHook struct {
 
 // newDeadHook determines the keys under which the hook for a failed message is deduplicated. fn may be nil.
 func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
-	// A "reused-" row holds a second payload that arrived with the ID of another message. Its hook would undo that
-	// other message, so it has none.
+	// A "reused-" row holds a second payload that arrived with the ID of another message. A hook would undo that other
+	// message, so none runs for such a row.
 	if rowformat.IsReused(failed.key.MessageID) {
 		fn = nil
 	}
@@ -68,9 +68,9 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 		}
 	}
 
-	// The stages pass the ID under which to record the hook (MessageID) and an earlier ID (FormerID). Both describe the
-	// row with RowID. If an application's wrapper of the store has passed another ID to Bury, they could belong to
-	// another message.
+	// The attempts stage passes the ID under which to record the hook (opts.MessageID) and an earlier ID
+	// (opts.FormerID). Both belong to the row with the ID opts.RowID. An application's wrapper of the store can pass
+	// another ID to Bury. The two IDs could then belong to another message, so they are ignored.
 	if opts.RowID != d.MessageID {
 		opts.MessageID = ""
 		opts.FormerID = ""
@@ -81,8 +81,8 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 
 	h := &deadHook{fn: fn, addPoolLimit: opts.LimitHook, dead: d, key: key, estimatedKey: estimatedKey}
 
-	// The message came through an intake, the consumer that stores a broker's messages for a throttled one. It can
-	// become dead under either name, so the hook is recorded under both.
+	// The message came through an intake, the consumer that stores a broker's messages for a throttled one. The message
+	// can become dead under either consumer's name, so the hook is recorded under both.
 	if in := failed.origin.Intake; in.HasRow() {
 		h.intake = in
 
@@ -140,8 +140,8 @@ func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbo
 		return nil
 	}
 
-	// Even if the hook is skipped, the loop inserts all of its inbox rows: if the message
-	// is replayed and fails before the middlewares compute its IDs, only the ID of its stored row is checked.
+	// Even if the hook is skipped, the loop inserts all of its inbox rows. A replay of the message can fail before the
+	// middlewares compute its IDs, and only the ID of its stored row is checked then.
 	skipHook := h.suppressed || (h.intake != nil && h.intake.Hooked)
 	for _, key := range h.keys() {
 		outcome, err := begin(ctx, key)
@@ -152,7 +152,7 @@ func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbo
 		if outcome == inbox.Duplicate {
 			skipHook = true
 		}
-		if outcome == inbox.InFlight { // the hook is running for a duplicate
+		if outcome == inbox.InFlight { // another transaction is running the hook for the same message
 			return inbox.ErrInFlight
 		}
 	}
@@ -176,6 +176,7 @@ func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbo
 	h.ran = true
 	ctx = delivery.WithoutStoreOptions(ctx) // the hook may call the store for another message
 
+	// If the hook calls Erase, the store learns from this context that its caller is the dead hook of this message.
 	h.handling = &delivery.Handling{
 		Context: ctx,
 		Mode:    delivery.InDeadHook,

@@ -11,8 +11,8 @@ import (
 const (
 	// alarmTick is the longest time by which a wake-up is late.
 	alarmTick = 10 * time.Millisecond
-	// maxAlarmWords limits an alarm to 64 KiB, which covers every tick of the next 43 minutes. If it is
-	// full, the latest times are dropped, and polling finds their retries.
+	// maxAlarmWords limits an alarm to 64 KiB, which covers every tick of the next 43 minutes. If the alarm is full,
+	// the latest times are dropped, and polling finds their retries.
 	maxAlarmWords = 4096
 )
 
@@ -105,6 +105,7 @@ func (a *alarm) removePassed() (removed bool) {
 			continue
 		}
 
+		// The earliest remaining time is the lowest bit of the first word.
 		w := &a.later[0]
 		a.next = time.Duration(w.index*64+int64(bits.TrailingZeros64(w.ticks))) * alarmTick
 
@@ -131,7 +132,7 @@ func (a *alarm) resetTimer() {
 
 // update changes the number of subscriptions by delta, and wakes them if a retry has become due.
 //
-// It also sets the timer for the next time. The timer itself calls update with a delta of 0.
+// It also sets the timer for the next time.
 func (a *alarm) update(delta int) {
 	a.mu.Lock()
 	a.subscriptions += delta

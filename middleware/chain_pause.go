@@ -18,7 +18,7 @@ import (
 // This file makes a [Chain] obey a pause of its consumer. Unlike package router, a chain cannot inspect its
 // subscriber, so it infers the subscriber's properties from its type name.
 
-// pauseStages returns the stages that make a chain obey pauses, or nil if the store has none.
+// pauseStages returns the stages that make a chain obey pauses, or nil if the store does not support pauses.
 func (c ChainConfig) pauseStages() *pipeline.Pause {
 	source, ok := unwrap.As[pauses.Source](c.Inbox)
 	if !ok {
@@ -45,7 +45,7 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 	const unknownTopic = ""
 	traits := transport.Inspect(unknownTopic, DefaultAttempts, transport.NamedSubscriber(name))
 
-	// Safe means that the message can wait in its broker during the pause, so it need not be stored.
+	// If the broker retains the message during the pause, the message need not be stored.
 	plan := pipeline.PausePlan{HoldLimit: cmp.Or(c.Policy.Hold, defaultHold), BrokerRetainsMessage: traits.KeepsBacklog()}
 
 	// A message may be stored only if an inbox subscriber will deliver it, and only Policy.Aside shows that there is
@@ -53,8 +53,8 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.BrokerRetainsMessage
 
 	// A subscriber that can stop consuming puts a suspension in the context. d.Context is the context with which the
-	// message arrived. If it already had a delivery, an in-process broker has passed it on, and the suspension belongs
-	// to another subscriber.
+	// message arrived. If that context already carries a delivery, an in-process broker has passed it on from another
+	// handler. The suspension then belongs to that handler's subscriber.
 	d := delivery.FromContext(ctx)
 	s := transport.SuspensionIn(ctx)
 	canSuspend := s != nil && delivery.FromContext(d.Context) == nil
@@ -64,12 +64,13 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 
 	switch {
 	case canSuspend:
+		// The subscriber polls this function until the pause ends, which can be after ctx is canceled.
 		s.SuspendWhile(func() bool { return cache.Paused(context.Background(), consumer) })
 		plan.HoldLimit = cmp.Or(c.Policy.Hold, transport.PauseHoldLimit)
 		plan.BrokerRetainsMessage = s.RetainsBacklog
 		plan.Requeue = func() { s.Requeue(d.Message) }
 	case transport.NackMayDiscard(name):
-		plan.HoldLimit = 0 // no limit, so the message is never nacked
+		plan.HoldLimit = 0 // no limit, because a nack could discard the message
 	case traits.DeliversSerially, c.Transaction.Joiner != nil:
 		// The subscriber may keep a transaction open while the message is unacked, so the hold is short.
 		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
@@ -85,8 +86,8 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 // chainBacklogs tracks, for each handler that uses a [Chain], the messages that a pause has moved to the inbox.
 // Later messages are stored behind them, so that they keep their order.
 type chainBacklogs struct {
-	ackDelay  time.Duration // the longest delay of a stored message's ack, which slows the subscription down
-	byHandler sync.Map      // by handler name; see holdSettings for the values
+	ackDelay  time.Duration // how long a stored message's ack may wait for the backlog; slows the subscription down
+	byHandler sync.Map      // handler name to *subscription, a type that holdSettings declares
 }
 
 // newBacklogs returns an empty chainBacklogs, or nil if the chain stores no paused messages. The condition matches that

@@ -14,8 +14,8 @@ import (
 // being published, or waiting for its result to be written.
 
 // renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal, it retries
-// after Lease/8, so that several more attempts fit in before the leases expire. It also decides the rows whose
-// unclassified errors have been undecided for too long.
+// after Lease/8, so that several more attempts fit in before the leases expire. It also rejects or releases the rows
+// that have failed for an unknown reason, once they have waited for PublishTimeout.
 func (r *forwarderRun) renewLeases(ctx context.Context) {
 	cfg := r.f.cfg
 	wait := cfg.Lease / 4
@@ -26,8 +26,8 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 			return
 		}
 
-		// A row that failed with an unclassified error stays leased until other results explain the failure. This loop
-		// would renew such a lease indefinitely, so it also enforces the time limit for that decision.
+		// A row that failed with an unclassified error stays leased until other results show whether the message or the
+		// broker is the cause. This loop would renew such a lease indefinitely, so it also limits that wait.
 		r.resolveUndecidedIfOverdue()
 
 		if err := r.renew(ctx); err != nil {
@@ -43,8 +43,8 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 // renew extends the leases of this forwarder's rows, including those whose result is not written yet.
 //
 // It skips a row whose publish call has exceeded PublishTimeout, because that call may never return. The row's lease
-// then expires, so another forwarder can publish it. renew also buffers a release for the rows that are queued behind
-// it.
+// then expires, so another forwarder can publish it. renew also releases the rows that wait behind that row for the
+// same worker; the next flush writes that release.
 //
 // If any lease was lost, renew stops tracking the lost rows that are still queued, and returns a [*LeaseLostError].
 func (s *forwarderSession) renew(ctx context.Context) error {
@@ -70,7 +70,7 @@ func (s *forwarderSession) renew(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 
-	// The store's Renew ignores the cancellation of ctx. Abort ends it at the shutdown deadline, so that an
+	// The store's Renew ignores the cancellation of ctx. Abort ends the call at the shutdown deadline, so that an
 	// unresponsive database cannot block the shutdown.
 	opts := storage.Options{Abort: s.writeDeadline}
 	_, err := s.f.source.Renew(storage.WithOptions(ctx, opts), leases, s.f.cfg.Lease)
@@ -84,6 +84,8 @@ func (s *forwarderSession) renew(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// renewIfDue counts from renewedAt. Lost rows get the new leaseUntil too, but those that are queued are dropped
+	// below.
 	s.renewedAt = start
 	for _, l := range leases {
 		if row := s.leasedUnder(l); row != nil {
@@ -99,7 +101,7 @@ func (s *forwarderSession) renew(ctx context.Context) error {
 	// is being published or has a result stays tracked until the write of that result finds the lease lost.
 	for _, l := range lost.Lost {
 		if row := s.leasedUnder(l); row != nil && row.isQueued() {
-			row.doNotPublish = true
+			row.doNotPublish = true // a worker still has the row in its lane, and now skips it
 			delete(s.leased, l.Seq)
 		}
 	}

@@ -35,12 +35,13 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 
 	b := newStdBeginner("*sql.DB", db, begin, checkOut, opts)
 
-	// The other pool is the short-lived overflow connection, on which a cache of statements would not pay off.
+	// The other pool holds only the overflow connection, which renews or releases leases while db is full. That
+	// connection is short-lived, so a cache of statements would not pay off.
 	b.withOtherPool = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
 	return b
 }
 
-// fromSQL and fromSQLX convert the results of BeginTx and BeginTxx into those of a [beginFunc].
+// fromSQL converts the results of BeginTx into those of a [beginFunc].
 func fromSQL(tx *sql.Tx, err error) (*sql.Tx, any, error) { return tx, tx, err }
 
 // SQLX returns a [Beginner] for a sqlx pool. With it, [Tx] returns a *sqlx.Tx or a *sql.Tx. The
@@ -141,7 +142,7 @@ func (b stdBeginner) withWatchedPool(server halfopen.Server) stdBeginner {
 		checkOut:            b.checkOut,
 		driver:              b.driver,
 		gate:                b.Gate(),
-		driverIgnoresCancel: !b.isPGX && !b.isMySQL, // any other driver may be lib/pq
+		driverIgnoresCancel: !b.isPGX && !b.isMySQL, // any other driver may be lib/pq, which keeps waiting
 	}
 
 	// When a response is overdue, the watch checks whether the server's list of sessions shows the statement.
@@ -201,7 +202,7 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 	// this transaction's checkout.
 	b.statements.prepareQueued(ctx)
 
-	// This SQLite driver leaves the transaction open after a failed commit, and then needs a ROLLBACK on the same
+	// A SQLite driver can leave the transaction open after a failed commit, and then needs a ROLLBACK on the same
 	// connection.
 	if b.driver.Load().KeepsFailedCommit {
 		return b.beginOnPinnedConn(ctx, opts)
@@ -223,8 +224,8 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
 	values := ctx
 
-	// txmark.WithUnitOfWork identifies the transaction as that of a unit of work. Package mysqluow rejects statements that would
-	// commit it implicitly, but allows them in other transactions, such as those of a migration tool.
+	// Package mysqluow reads this mark. It rejects statements that would commit a unit of work implicitly, but allows
+	// them in other transactions, such as those of a migration tool.
 	if b.isMySQL {
 		values = txmark.WithUnitOfWork(ctx)
 	}
@@ -282,10 +283,12 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 	if b.isPGX || b.isMySQL || b.driver.Load().UnsafePrepared {
 		return b.lookUnprepared(ctx, query, args)
 	}
+
+	// awaitPoolerProbe returns true only if a test has shown that no pooler makes prepared statements unsafe.
 	if b.statements == nil || !b.statements.awaitPoolerProbe(ctx) {
 		return nil, fmt.Errorf("uow: look: %w without prepared statements", errors.ErrUnsupported)
 	}
-	if len(args) == 0 { // takes one round trip anyway
+	if len(args) == 0 { // without arguments, an unprepared query takes only one round trip
 		return b.lookUnprepared(ctx, query, nil)
 	}
 
@@ -315,7 +318,8 @@ func stdRows(rows *sql.Rows, err error) (Rows, error) {
 }
 
 // Adopt wraps a transaction that the caller of Join owns. The library has neither its connection nor its context, so
-// there is no watch and nothing to cancel. It uses no cached statements, because it may belong to another pool.
+// there is no watch and nothing to cancel. The transaction uses no cached statements, because it may belong to another
+// pool.
 func (b stdBeginner) Adopt(tx any) (Conn, error) {
 	switch tx := tx.(type) {
 	case *sql.Tx:

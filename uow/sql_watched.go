@@ -22,9 +22,9 @@ type watchedConn struct {
 	sqlxConn         *sqlx.Conn // nil unless the pool comes from [SQLX]
 	native           any        // the driver's connection, which is only inspected
 	watch            *halfopen.Watch
-	closeMu          sync.Mutex                   // held during Close, which can wait for the server
-	mustCloseAfterTx atomic.Bool                  // a transaction is open; the goroutine that resets it closes the connection
-	discardOnClose   atomic.Bool                  // Close discards the connection
+	closeMu          sync.Mutex                   // held during Close, so that AwaitResponse also waits for Close
+	mustCloseAfterTx atomic.Bool                  // set while a transaction is open; see takeCloseDuty
+	discardOnClose   atomic.Bool                  // set if the application may have left session state behind
 	link             atomic.Pointer[ctxlink.Link] // cut by Close, so that an idle connection retains no message
 	txCtx            atomic.Pointer[txContext]    // the transaction's context, which Close detaches from this connection
 }
@@ -94,7 +94,8 @@ func (c *watchedConn) discard() {
 }
 
 // Close stops the watch and returns the connection to the pool. It discards the connection instead if the watch has
-// closed its socket, or if discardOnClose is set.
+// closed its socket, or if discardOnClose is set. The driver retains its last context, so Close also cuts that
+// context's references to the message and to c.
 func (c *watchedConn) Close() error {
 	if c.watch != nil {
 		defer c.watch.Stop()
@@ -147,7 +148,8 @@ func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql
 // nil if the transaction is not watched.
 func (c *watchedConn) takeCloseDuty() bool { return c != nil && c.mustCloseAfterTx.Swap(false) }
 
-// endTxAndClose commits or rolls back by calling send, and closes c.
+// endTxAndClose commits or rolls back by calling send, and closes c. It ignores an error of Close, which does not
+// change the transaction's outcome.
 func (c *watchedConn) endTxAndClose(send func() error) error {
 	// COMMIT and ROLLBACK can be slow, but the server's list of sessions shows them while they run.
 	c.watch.SetKind(halfopen.Listed)
@@ -177,7 +179,7 @@ func (c *txContext) AfterFunc(f func()) func() bool {
 	stop := context.AfterFunc(c.Context, f)
 	return func() bool {
 		if conn := c.conn.Load(); conn.takeCloseDuty() {
-			go func() { _ = conn.Close() }() // Close waits for the transaction's end
+			go func() { _ = conn.Close() }() // Close blocks until the transaction, which is only now ending, has released conn
 		}
 		return stop()
 	}
@@ -192,7 +194,7 @@ type releasingRows struct {
 func (r releasingRows) Next() bool {
 	more := r.Rows.Next()
 	if !more {
-		_ = r.Close() // *sql.Rows also releases its connection here
+		_ = r.Close() // like *sql.Rows, release the connection after the last row; Err reports failures
 	}
 	return more
 }

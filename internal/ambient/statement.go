@@ -2,7 +2,7 @@ package ambient
 
 import "strings"
 
-// A session classifies each statement for two reasons. It rejects those that would end the transaction of a unit of
+// A [Session] classifies each statement for two reasons. It rejects those that would end the transaction of a unit of
 // work. It also tracks which savepoints contain writes, to detect a rollback that undoes the work of other code.
 
 // Kind describes a statement's effect on its transaction.
@@ -10,7 +10,7 @@ type Kind int
 
 // The kinds of statements. Their order matters: a pgx batch is treated as the greatest kind among its statements.
 const (
-	Read                Kind = iota // a SELECT that returns rows, which a rollback does not take back
+	Read                Kind = iota // a SELECT that returns rows; a rollback has nothing of it to undo
 	Write                           // any statement of no other kind
 	CreateSavepoint                 // creates a savepoint with SQL, as the nested transactions of ORMs do
 	RollbackToSavepoint             // rolls back to such a savepoint
@@ -20,7 +20,7 @@ const (
 // Statement is a classified statement.
 type Statement struct {
 	Kind          Kind
-	savepointName string // of the savepoint, for Mark and Undo
+	savepointName string // in upper case; set for CreateSavepoint and RollbackToSavepoint
 }
 
 // The values of the second argument of [Classify].

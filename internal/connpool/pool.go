@@ -39,8 +39,8 @@ const (
 // For returns the gate of pool, and creates it on the first call. It returns nil if pool is nil. All callers get the
 // same gate for the same pool.
 //
-// The gate calls stats while the pool is full, so stats must not need a connection. It also retains stats, so a
-// reference to pool in stats would keep the pool from being collected.
+// The gate calls stats while the pool is full, so stats must not need a connection. The gate also retains stats, so
+// stats must use its argument: capturing pool would keep the pool from being collected.
 func For[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, variableSize) }
 
 // ForFixed is like [For], for a pool whose size never changes and whose statistics are costly, such as pgxpool's. The

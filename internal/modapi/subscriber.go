@@ -75,11 +75,11 @@ const SuspensionTick = pauses.CheckInterval
 // OfferSuspension tells the router that the subscription can stop consuming while its consumer is paused. Call it only
 // if the broker keeps unconsumed messages, and a nack requeues a message.
 //
-// The subscriber must derive its message contexts from the returned context. The pause stages find the suspension
-// there, and without a router, middleware.Chain activates it that way.
+// The subscriber must derive its message contexts from the returned context. The pause stages find the suspension in
+// those contexts. Without a router, middleware.Chain also finds it there, and activates it during a pause.
 func OfferSuspension(ctx context.Context) (context.Context, Suspension) {
 	s := &transport.Suspension{
-		// Safe states that the broker keeps the backlog while nothing consumes it. Without it, Active is always false.
+		// Without RetainsBacklog, Active is always false.
 		RetainsBacklog: true,
 		// The pause stages call Requeue to return a message that they can hold no longer.
 		Requeue: func(msg *message.Message) { msg.Nack() },

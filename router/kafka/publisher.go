@@ -106,8 +106,9 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 		publications[i] = p.newPublication(topic, msg)
 	}
 
-	// The messages with the same key form a chain. Send the first message of each chain now, and
-	// let a goroutine send the rest one at a time. A single message needs no goroutine.
+	// The messages with the same key form a chain. Send the first message of each chain now. finishChain awaits its
+	// result and sends the rest one at a time, in a goroutine so that the chains do not wait for each other. A single
+	// message needs no goroutine.
 	var chains sync.WaitGroup
 	deadline := time.Now().Add(p.cfg.Timeout)
 	for _, first := range chainByKey(publications) {
@@ -138,8 +139,8 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	defer cancel()
 
-	// The first call limits the client to the configured address that answers first; see [seedSelector]. If no broker
-	// answers later, that address may be gone, so restoreAllSeeds gives the client all addresses again.
+	// The first call of awaitSelection limits the client to the configured address (seed) that answers first. If no
+	// broker answers later, that address may be gone, so restoreAllSeeds gives the client all addresses again.
 	seeds.awaitSelection(ctx)
 	if _, _, err := requestFromAnyBroker(ctx, allBrokers(client), clusterMetadataRequest()); err != nil {
 		seeds.restoreAllSeeds()
@@ -204,8 +205,8 @@ func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 	// Close the old client first, because a metrics hook in Options can serve only one client at a time.
 	old.Close()
 
-	// NewPublisher has created a client from the same configuration, so no error is expected. After one, the closed
-	// client stays in place, and the error is logged.
+	// NewPublisher has created a client from the same configuration, so no error is expected. If it fails anyway, the
+	// closed client stays in place, and the error is logged.
 	client, err := p.cfg.newClient(p.logger)
 	if err == nil {
 		p.client = client

@@ -2,12 +2,13 @@ package rabbitmq
 
 import "time"
 
-// The broker can notice a lost connection later than the subscriber does. Until then, the former
-// consumer keeps its unacked messages, and a new consumer would receive their successors first.
+// In this file, a consumer is an AMQP consumer. A subscription starts a new one after each reconnect. The broker can
+// notice a lost connection later than the subscriber does. Until then, the former consumer keeps its unacked messages,
+// and a new consumer would receive their successors first.
 
-// formerConsumerTimeout limits the wait for the broker to remove the former consumer, because the
-// remaining consumer can also belong to a replica that has started since. It is well above the time
-// in which the broker detects missing heartbeats at the default interval of 10 seconds.
+// formerConsumerTimeout limits the wait for the broker to remove the former consumer, because the one consumer that the
+// broker counts can instead belong to a replica that has started since. The limit is well above the time in which the
+// broker detects missing heartbeats at the default interval of 10 seconds.
 const formerConsumerTimeout = time.Minute
 
 // formerConsumerCheck is what [consumer.pollFormerConsumer] remembers from one consumer to the next.
@@ -24,7 +25,7 @@ type formerConsumerCheck struct {
 //
 //  1. Before a consumer starts, the function records whether the queue has no other consumer.
 //  2. If it had none, and has exactly one after a reconnect, the function sets a deadline of formerConsumerTimeout.
-//     It returns true until that number changes or the deadline passes. Ping succeeds meanwhile.
+//     It returns true until that number changes or the deadline passes.
 //  3. It then clears the deadline and repeats step 1. If the other consumer is a competing replica, later reconnects
 //     therefore do not wait.
 //

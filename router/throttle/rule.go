@@ -72,7 +72,7 @@ func (r Rule) tokensBeyondBurst(stored float64) float64 {
 	return max(0, stored-r.burst())
 }
 
-// usage is the part of a rule that the consumer, or a tenant, uses at the time of a claim.
+// usage records how much of a rule's limits the consumer, or a tenant, has used at the time of a claim.
 //
 // The rate is a token bucket whose size is the burst. Each start takes a token, and tokens refill at the rule's rate.
 // The database stores the number of tokens that are missing from the bucket, with the time of that count. It stores no
@@ -82,7 +82,7 @@ type usage struct {
 	running       int     // leased rows
 	usedTokens    float64 // starts that the rate has not refilled, up to the burst
 	excessTokens  float64 // further such starts, which a version of the rule with a larger burst has allowed
-	started       int     // by this claim
+	started       int     // messages that this claim starts
 	clockWentBack bool    // the clock has gone back, so the stored time must be replaced
 }
 
@@ -106,8 +106,8 @@ func (u *usage) restore(stored float64, elapsed int64) {
 	}
 
 	excess := u.rule.tokensBeyondBurst(stored)
-	// The refilled tokens go to u.usedTokens first. Only what remains after that reduces the excess, and only in whole
-	// starts, because the next claim would credit a fraction to this rule.
+	// A refill reduces u.usedTokens first. Only the rest of it reduces the excess, and only by whole starts. The next
+	// claim rounds the excess up (see tokensBeyondBurst), and so would credit a fraction to this rule.
 	refilledExcess := math.Floor(max(0, excess-missing))
 	u.usedTokens = max(0, missing-excess)
 	u.excessTokens = excess - refilledExcess
@@ -116,6 +116,8 @@ func (u *usage) restore(stored float64, elapsed int64) {
 // tokensToSave returns the value from which the next claim restores the usage.
 func (u *usage) tokensToSave() float64 { return u.usedTokens + u.excessTokens }
 
+// needsSaving reports whether the claim must save the tokens. A refill needs no write, because restore computes it from
+// the stored time.
 func (u *usage) needsSaving() bool { return u.started > 0 || u.clockWentBack }
 
 // addStarts counts n starts. A negative n undoes them.

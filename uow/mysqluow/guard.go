@@ -38,14 +38,14 @@ type conn struct {
 	driverConn
 	connector              *connector
 	session                serverSession
-	generation             uint64 // the pool's generation when the connection was opened
+	generation             uint64 // connector.generation at opening; a failover advances that, which retires the connection
 	lockTimeoutRollsBackTx bool   // a lock timeout rolls back the whole transaction, not only the statement
 
 	transaction      transactionState
-	hasRunStatement  bool  // the transaction has run a statement
+	hasRunStatement  bool  // set by each statement, so that a unit of work rejects later DDL
 	rolledBackErr    error // set when the server has rolled back the transaction
 	openResults      int   // number of open result sets
-	isolationChanged bool  // the application may have changed the isolation level
+	isolationChanged bool  // the session may no longer be at READ COMMITTED, so BeginTx sets that level
 	retired          bool  // the pool must discard the connection
 }
 
@@ -82,8 +82,9 @@ const (
 	lockTimeout         = 1205 // with innodb_rollback_on_timeout
 )
 
-// recordError records whether a statement's error means that the transaction was rolled back or that the
-// server no longer accepts writes. It returns err unchanged.
+// recordError returns a statement's error unchanged. If the error means that the server has rolled back the
+// transaction, it sets c.rolledBackErr, which fails the later statements and the commit. If the server no longer
+// accepts writes, it keeps the pool from reusing the connection.
 func (c *conn) recordError(err error) error {
 	if err == nil {
 		return nil
@@ -150,8 +151,9 @@ type tx struct {
 // Commit commits, unless the server has already rolled back the transaction. It then rolls back in the driver too, and
 // returns [ErrRolledBack]. A COMMIT would succeed in that case, and hide that the writes are lost.
 func (t tx) Commit() error {
-	// If a canceled statement has closed the socket, the commit will fail, but the server still holds the
-	// transaction's locks. The kill comes first, because it reads the state that resetTransactionState resets.
+	// If a canceled statement has closed the socket, the commit will fail, but the server still holds the transaction's
+	// locks. killIfAbandoned then kills the session. That call comes first, because it reads the state that
+	// resetTransactionState resets.
 	t.c.killIfAbandoned()
 
 	if rolledBackErr := t.c.resetTransactionState(); rolledBackErr != nil {
@@ -162,6 +164,7 @@ func (t tx) Commit() error {
 	return t.c.recordError(t.Tx.Commit())
 }
 
+// Rollback rolls back. Like Commit, it first kills the session if a canceled statement has left locks on the server.
 func (t tx) Rollback() error {
 	t.c.killIfAbandoned()
 	_ = t.c.resetTransactionState() // an earlier rollback by the server is no failure for a caller that wants one
@@ -241,11 +244,13 @@ func (c *conn) execAndBeginAgain(ctx context.Context, query string, args []drive
 }
 
 // ExecContext runs a statement if beforeStatement allows it, and records a rollback or failover that its error reveals.
-// It returns driver.ErrSkip if the arguments must not be interpolated, and database/sql then prepares the statement.
+// It returns driver.ErrSkip if the driver must not interpolate the arguments into the query text, and database/sql then
+// prepares the statement.
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	err := c.beforeStatement(query)
 
-	// DDL is allowed as the first statement, because its implicit commit then has nothing to commit.
+	// ErrCommits rejects DDL in a unit of work. DDL is still allowed before any other statement, because its implicit
+	// commit then has nothing to commit.
 	if errors.Is(err, mysqlserver.ErrCommits) && !c.hasRunStatement {
 		return c.execAndBeginAgain(ctx, query, args)
 	}
@@ -263,6 +268,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	return result, c.recordError(err)
 }
 
+// QueryContext is like ExecContext, but makes no exception for DDL. Other statements fail until its rows are closed.
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
 	if err := c.beforeStatement(query); err != nil {
 		return nil, err
@@ -277,6 +283,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	return c.wrapRows(c.driverConn.QueryContext(ctx, query, args))
 }
 
+// PrepareContext prepares a statement if beforeStatement allows it. Each execution of the result repeats that check.
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	if err := c.beforeStatement(query); err != nil {
 		return nil, err

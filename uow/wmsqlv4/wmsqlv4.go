@@ -31,7 +31,7 @@ import (
 // the cancellation of its context has its connection closed shortly before the deadline. It keeps
 // running, but its statements fail.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
-	tx, _ := wmsql.TxFromContext(ctx)
+	tx, _ := wmsql.TxFromContext(ctx) // nil if there is none, which matches no case below
 
 	// watermill-sql's wrappers implement its Tx interface both as values and as pointers, so both forms are accepted.
 	switch tx := tx.(type) {
@@ -75,8 +75,8 @@ func withOwnTx(ctx context.Context) context.Context {
 	return ctx
 }
 
-// joinStdSQL passes on the subscriber's *sql.Tx. Unlike a pgx.Tx, it is safe for concurrent use and rejects calls
-// after its end, so it needs neither a wrapper nor a separate Interrupt.
+// joinStdSQL returns the subscriber's *sql.Tx as the transaction to join. Unlike a pgx.Tx, it is safe for concurrent
+// use and rejects calls after its end, so it needs neither a wrapper nor a separate Interrupt.
 func joinStdSQL(tx *sql.Tx) (uow.Joined, bool) {
 	if tx == nil {
 		return uow.Joined{}, false

@@ -11,8 +11,8 @@ import (
 func Connector(db any) (driver.Connector, error) {
 	r := newFieldReader(db)
 
-	// fieldAs does not check the type of a nil field. It is checked here, so that the router can test this function
-	// at startup with a zero sql.DB.
+	// fieldAs does not check the type of a nil field. The type is checked here, so that the router can test this
+	// function at startup with a zero sql.DB.
 	field := r.field("connector")
 	if !field.IsValid() || field.Type() != reflect.TypeFor[driver.Connector]() {
 		r.fail("its field connector is not a driver.Connector")

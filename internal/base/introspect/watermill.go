@@ -64,7 +64,7 @@ func AckDeadline(subscriber any) (time.Duration, error) {
 	r := newFieldReader(subscriber)
 	v := r.fieldOfKind(field, reflect.Int64)
 	if !v.IsValid() {
-		return 0, r.err
+		return 0, r.err // r.err is nil if the field is a nil pointer
 	}
 	if v.Type() != reflect.TypeFor[time.Duration]() { // the unit is unknown
 		return 0, unreadableError(r.rootType, "its field "+field+" is not a time.Duration")

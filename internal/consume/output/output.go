@@ -18,24 +18,24 @@ type Buffer interface {
 
 // Shared is the output of one shared transaction. It is not safe for concurrent use.
 type Shared struct {
-	// Transaction is a context that carries the whole transaction.
+	// Transaction carries the shared transaction itself, apart from any one handler's context. Flush inserts in it.
 	Transaction context.Context
-	// Outbox is the middleware's outbox. A store buffers only if it is that value, because a wrapper
-	// may depend on the inserted rows or on the insert's error.
+	// Outbox is the middleware's outbox. A store buffers only if Outbox is that store itself. A wrapper around the
+	// store may depend on the inserted rows or on the insert's error.
 	Outbox any
 	// Buffer is nil until a store buffers a message.
 	Buffer Buffer
 }
 
-// Context permits a store's Stage method to buffer the messages in Shared. Contexts derived from it
-// do not.
+// Context permits a store's Stage method to buffer the messages in Shared. Stage checks the type of its context, so a
+// context that is derived from this one gives no such permission.
 type Context struct {
 	context.Context
 	Shared *Shared
 }
 
-// SchemaPinner is implemented by a connection whose statements name the schema of the outbox table. The outbox store asks its
-// connection for that schema, and otherwise uses the schema of the dialect.
+// SchemaPinner is implemented by a connection whose statements name the schema of the outbox table. The outbox store
+// asks its connection for that schema, and otherwise uses the schema of the dialect.
 type SchemaPinner interface {
 	// OutboxSchema returns that schema, or "" if search_path resolves the table.
 	OutboxSchema() string

@@ -61,7 +61,7 @@ func UnreadableWarning(err error, consequence string) logline.Risk {
 // without an error.
 func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
 	publisherLayers := unwrap.Layers(publisher)
-	subscriberLayers, _ := unwrapLayers(subscribers)
+	subscriberLayers, _ := unwrapLayers(subscribers) // the second result is a count, not an error
 
 	publisherDepth := slices.IndexFunc(publisherLayers, func(p message.Publisher) bool {
 		return introspect.TransportName(p) == "amqp.Publisher"

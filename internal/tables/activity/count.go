@@ -47,9 +47,9 @@ func (c Counts) Plus(other Counts) Counts {
 // maxNames limits the memory of a process whose consumer names come from external input.
 const maxNames = 2000
 
-// Count counts n events of the consumer name, or of the outbox if name is empty, and schedules a write of the
-// counts. It runs for every message, so it does not wait for the database. It does nothing unless [StartRecording] has been
-// called for the unit of work, which may be nil.
+// Count counts n events of the consumer name, or of the outbox if name is empty, and schedules a write of the counts.
+// It runs for every message, so it does not wait for the database. It does nothing if work is nil, or if
+// [StartRecording] has not been called for work.
 func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 	found, ok := recorders.Load(work)
 	if !ok {

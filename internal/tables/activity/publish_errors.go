@@ -42,8 +42,9 @@ func NewPublishErrors(work *uow.UnitOfWork) *PublishErrors {
 // Record stores errs, each in place of its row's previous error. It skips the errors that are already obsolete. errs
 // must be in sequence order, so that concurrent writers cannot deadlock.
 func (p *PublishErrors) Record(ctx context.Context, errs []PublishError) error {
-	// If the database's encoding cannot represent an error's text, RetryEscaped calls the function again, and text then
-	// escapes that string. The clone keeps the caller's errors unchanged.
+	// If the database's encoding cannot represent an error's text, RetryEscaped calls the function again, with an
+	// escape that rewrites such text. In the first call, escape changes nothing. The clone keeps the caller's errors
+	// unchanged.
 	return storage.RetryEscaped(func(escape func(string) string) error {
 		errs := slices.Clone(errs)
 		for i := range errs {
@@ -66,15 +67,16 @@ func (p *PublishErrors) DeleteObsoleteOf(ctx context.Context, seqs []int64) erro
 // DeleteAllObsolete deletes all obsolete errors. Unlike Purge, it reads the whole table, and uses the transaction of ctx.
 // A missing table is not an error.
 //
-// An erasure needs it in addition to Forget. When an outbox row is discarded or requeued, its error stays under the old
-// row number. A later erasure of that message does not find that number, although the error's text can contain the
-// message's data.
+// An erasure needs it in addition to DeleteObsoleteOf. When an outbox row is discarded or requeued, its error stays
+// under the old row number. A later erasure of that message does not find that number, although the error's text can
+// contain the message's data.
 func (p *PublishErrors) DeleteAllObsolete(ctx context.Context) error {
 	const page = 1000
 
 	var after int64
 	for {
-		// The statement returns a page of row numbers, and whether the error of each is obsolete.
+		// The statement sweep returns, in order, a page of the row numbers above after, and whether the error of each
+		// is obsolete.
 		var obsolete []int64
 		scanSeq := func(scan sqlrun.Scan) (seq int64, err error) {
 			var isObsolete bool
@@ -105,7 +107,8 @@ func (p *PublishErrors) DeleteAllObsolete(ctx context.Context) error {
 	}
 }
 
-// exec runs a statement whose only argument is values, as JSON.
+// exec runs a statement whose only argument is values, as JSON. The statement record inserts or replaces the given
+// errors, and purge deletes the obsolete errors of the given row numbers.
 func (p *PublishErrors) exec(ctx context.Context, statement string, values any) error {
 	return p.feature.Exec(ctx, statement, []any{sqlrun.JSON(values)}, uow.At(sql.LevelReadCommitted))
 }
@@ -126,6 +129,7 @@ func (p *PublishErrors) AddTo(
 	limit int,
 	include func(f fingerprint.Failure, now time.Time) bool,
 ) (inbox.Failures, error) {
+	// The statement read returns the errors that are not obsolete, each with its outbox row's topic and message ID.
 	// Every row ends with the same two values: the database's time, and the number of errors that the statement has
 	// examined. That number includes obsolete errors, so only it shows whether the limit was reached.
 	var now storage.Time

@@ -8,8 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// DetachIfPossible returns a context without the transaction of ctx, so that the caller's statements run in separate transactions
-// and cannot abort that one.
+// DetachIfPossible returns a context without the transaction of ctx, so that the caller's statements run in separate
+// transactions and cannot abort that one.
 //
 // It returns ctx unchanged if a second transaction would wait for the first, which cannot end until the caller returns.
 // That is the case on SQLite, which has a single writer, and on a pool of one connection.

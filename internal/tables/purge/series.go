@@ -19,10 +19,12 @@ const drainedSkipTime = time.Second
 // A Kind is a set of rows with one retention, such as dead messages.
 type Kind struct {
 	Name      string
-	Retention time.Duration // the retention; the rows are retained indefinitely if it is not positive
+	Retention time.Duration // the age at which a row expires; rows are retained indefinitely if it is not positive
 	// Delete deletes a chunk in a separate transaction, and returns the number of rows.
 	Delete func(context.Context, *Chunk) (int64, error)
-	// OldestStatement is the statement that finds the oldest deletable row. Args are its additional arguments.
+	// OldestStatement is the statement that returns the time of the oldest deletable row, for [Series.Lag]. It searches
+	// between two times, its first arguments: the cutoff of the retention and the cursor. Args are its further
+	// arguments.
 	OldestStatement string
 	Args            []any
 }
@@ -68,7 +70,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			return total, err
 		}
 
-		// Once the total reaches the limit, the store's caller calls again, so the other steps can wait for that call.
+		// Once the total reaches the limit, the store's caller calls again, so the drained kinds and the rescans can
+		// wait for that call.
 		if total >= int64(limit) {
 			return total, nil
 		}
@@ -76,8 +79,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		rescans = append(rescans, newRescans...)
 	}
 
-	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
-	// yet committed when their chunk ran.
+	// Before the series ends, delete the rows behind the cursors. These were locked, not yet deletable or not yet
+	// committed when their chunk ran.
 	deleted, _, err := s.runTasks(ctx, rescans)
 	return total + deleted, err
 }
@@ -89,7 +92,8 @@ type chunkTask struct {
 }
 
 // chunkTasks returns a task for each kind that expires, starting at its cursor. A kind is drained if it has recently
-// run out of expired rows. Querying it with every chunk of another kind would find almost nothing.
+// run out of expired rows. Querying such a kind with every chunk of another kind would find almost nothing, so Purge
+// runs the drained tasks only if the active ones stay below the limit.
 func (s *Series) chunkTasks(kinds []Kind, limit int) (active, drained []chunkTask) {
 	for _, kind := range kinds {
 		if kind.Retention <= 0 {
@@ -161,11 +165,11 @@ func (s *Series) progressOf(kind string) kindProgress {
 // Retention holds the retention periods of both stores.
 type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
 
-// A Probe measures a store's purge lag under the given retention periods; see [Series.Lag].
+// A LagFunc measures a store's purge lag under the given retention periods; see [Series.Lag].
 type LagFunc func(context.Context, Retention) (time.Duration, error)
 
-// WithRetention binds p to the retention periods in retention, which gives the form that [Loop.Lag] needs. p is nil for a store
-// that cannot measure its lag, and the returned function then reports 0.
+// WithRetention binds p to retention, which gives the form that [Loop.Lag] needs. p is nil for a store that cannot
+// measure its lag, and the returned function then reports 0.
 func (p LagFunc) WithRetention(retention Retention) func(context.Context) (time.Duration, error) {
 	return func(ctx context.Context) (time.Duration, error) {
 		if p == nil {
@@ -179,7 +183,8 @@ func (p LagFunc) WithRetention(retention Retention) func(context.Context) (time.
 // transaction. The search starts at each kind's cursor, so that it skips the index entries of the rows that the purge
 // has deleted. It therefore does not see a row that the purge has left behind a cursor.
 func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
-	// db runs purge.sql. A custom dialect without that file cannot measure the lag.
+	// db runs purge.sql. Its statement clock returns the database's time in microseconds. A custom dialect without that
+	// file cannot measure the lag.
 	if !db.Has("clock") {
 		return 0, nil
 	}

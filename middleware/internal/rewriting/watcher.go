@@ -24,7 +24,7 @@ import (
 // part has had the ID of its whole message; see marks.go. Its processed IDs then no longer prove that a message is a
 // duplicate.
 
-// storeTimeout limits a lookup or a probe that continues after the delivery's context is canceled.
+// storeTimeout limits a lookup, or a probe of the middlewares, that continues after the delivery's context is canceled.
 const storeTimeout = 30 * time.Second
 
 // Consumers is the state that the deliveries of one middleware.Attempts share.
@@ -37,7 +37,8 @@ type Consumers struct {
 	// markedSplitting has the consumers that give a message's own ID to a part; see marks.go.
 	markedSplitting       sync.Map
 	markReads, markWrites consumerRateLimiter // limit how often the store's marks are read and written
-	// mayHaveMoreParts has the processed messages that Config.Strict keeps, because they may have further parts.
+	// mayHaveMoreParts has the processed messages that Config.Strict retries instead of acking, because they may have
+	// further parts.
 	mayHaveMoreParts bounded.Map[inbox.Key, bool]
 }
 
@@ -72,14 +73,15 @@ type Watcher struct {
 	Entered *identity.Record
 	Context context.Context
 
-	assumesSplitting bool        // the message counts as if its consumer were marked
-	hasRemainder     atomic.Bool // storeRemainder has succeeded
+	assumesSplitting bool        // the message is treated as if its consumer were marked
+	hasRemainder     atomic.Bool // storeRemainder has stored the row that protects the later parts from a crash
 }
 
 // RowRecordsRewrite reports whether the row of a stored message records a changed ID or parts, which only [Strategy] handles.
 func RowRecordsRewrite(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
 
-// NeedsStrategy reports whether the delivery needs [Strategy].
+// NeedsStrategy reports whether the delivery needs [Strategy] instead of [identity.Plain], because the middlewares are
+// known to change IDs or split messages, or have done so with this message.
 func (w *Watcher) NeedsStrategy() bool {
 	stored := w.Entered.Delivery.Stored
 	rowIsRewritten := stored != nil && RowRecordsRewrite(stored)
@@ -134,8 +136,9 @@ func (w *Watcher) recordChanges(d *delivery.Delivery) {
 func (w *Watcher) ExamineFailure(cause error) error {
 	d := w.Entered.Delivery
 
-	// Only an accepted message has a Claim. If its run has passed the inbox stage (SucceededInside), that run has finished
-	// its row, so a nack would not repeat the delivery. The check must therefore outlast an outage.
+	// Only an accepted message has a Claim. If its run has passed the inbox stage (SucceededInside), that run has
+	// finished its row, so a nack would not repeat the delivery. The examination is therefore retried until the store
+	// is available.
 	rowIsFinished := w.Entered.Key.Claim != nil && d.Result().SucceededInside
 	if rowIsFinished {
 		return w.Host.RetryUntilAvailable(w.examineMiddlewareFailure)
@@ -146,7 +149,7 @@ func (w *Watcher) ExamineFailure(cause error) error {
 	if inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked) {
 		return nil
 	}
-	if d.Result().FailedInside { // the handler has failed, and not a middleware
+	if d.Result().FailedInside { // no middleware has failed, so only the mark needs an update
 		w.RefreshMark()
 		return nil
 	}
@@ -174,7 +177,7 @@ func (w *Watcher) examineMiddlewareFailure() error {
 	if committed {
 		identity.LogFailedAfterCommit.Log(c.Logger, keyFields(key))
 		if c.retriesFailureAfterCommit() {
-			c.mayHaveMoreParts.Set(key, true) // a redelivery can fail before it reaches the handler
+			c.mayHaveMoreParts.Set(key, true) // a redelivery can fail earlier, and failedAfterCommit then reports false
 		}
 	}
 
@@ -185,9 +188,9 @@ func (w *Watcher) examineMiddlewareFailure() error {
 	return err
 }
 
-// retriesFailureAfterCommit reports whether Config.Strict keeps a message whose middleware fails after the commit. That
-// requires two settings, which Rejected reads from the logger's policy. Strict must reject the risk of such a failure.
-// The application must also accept changed IDs, because it could not split messages under Strict otherwise.
+// retriesFailureAfterCommit reports whether Config.Strict retries a message whose middleware fails after the commit.
+// That requires two settings, which Rejected reads from the logger's policy. Strict must reject the risk of such a
+// failure. The application must also accept changed IDs, because it could not split messages under Strict otherwise.
 func (c *Consumers) retriesFailureAfterCommit() bool {
 	return identity.LogFailedAfterCommit.Rejected(c.Logger) && !identity.LogIDChanged.Rejected(c.Logger)
 }
@@ -223,7 +226,7 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 		return handled, nil
 	}
 
-	// A joined transaction has not committed yet, so only Known can see its inbox row.
+	// A joined transaction has not committed yet, so only IsKnownDuplicate can see its inbox row.
 	return w.Host.IsKnownDuplicate(key), nil
 }
 
@@ -231,8 +234,8 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 // application's middlewares, and returns that key. It runs after those middlewares have changed msg, and before the
 // handler.
 //
-// It looks only at a redelivery from a subscriber that orders by key (AckIfStoredUnchanged), which may have been acked before
-// (MayHaveBeenAcked). Later messages with its ordering key may have run since, so the handler must not run now.
+// It looks only at a message whose subscriber orders by key (AckIfStoredUnchanged), and which may have been acked
+// before (MayHaveBeenAcked). Later messages with its ordering key may have run since, so the handler must not run now.
 func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, err error) {
 	ctx := msg.Context()
 	d := delivery.FromContext(ctx)
@@ -245,7 +248,8 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 		return key, false, nil
 	}
 
-	// The lookup for the ordering key has already checked the delivered ID, before the middlewares.
+	// The lookup for the ordering key has already checked the delivered ID, before the middlewares. An invalid key
+	// cannot have a row.
 	key = c.Key(msg)
 	if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil {
 		return key, false, nil

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// This file plans the claims without a topic filter. The store calls [Scan.BeginClaim] before a claim, reports the rows of
-// each statement to one of the Seen methods, and calls [Scan.Finish] at the end.
+// This file plans the claims without a topic filter. The store calls [Scan.BeginClaim] before a claim, reports the rows
+// of each statement to one of the Record methods, and calls [Scan.Finish] at the end.
 //
 // The mark is the due time near which a claim starts reading the rows without an ordering key. A full claim ignores
 // it. Rows with a key are found by scanning the keys in sorted order, with a separate [keyMark].
@@ -22,7 +22,7 @@ type Scan struct {
 	dueMark      int64     // due time near which the next claim resumes, in microseconds; 0 forces a full claim
 	rewoundTo    int64     // a due time to which [Scan.nextLocked] must rewind the mark again, or 0; see [Scan.Rewind]
 	lastFullAt   time.Time // time of the last periodic full claim; if zero, the next claim is one
-	lastRowCount int       // of the last nonempty claim
+	lastRowCount int       // rows in the last nonempty claim; see [Position.LastRowCount]
 	keyMark      keyMark
 	sawKeys      bool // a claim has found a row with an ordering key
 
@@ -39,7 +39,7 @@ type Position struct {
 	AfterKey          string // the scan of the ordering keys resumes after this key
 	From              int64  // earliest due time of rows without an ordering key
 	Full              bool   // search all due times and expired leases
-	KeysFrom          int64  // that scan skips the rows below this sequence number; see [keyMark]
+	KeysFrom          int64  // the scan of the keys skips the rows below this sequence number; see [keyMark]
 	LastRowCount      int    // rows in the last nonempty claim, from which the store chooses statements and buffer sizes
 	SawOrderingKeys   bool   // a claim has found a row with an ordering key
 	FindKeysByDueTime bool   // find ordering keys by due time first
@@ -61,9 +61,9 @@ func (s *Scan) BeginClaim(now time.Time) Position {
 	return s.nextLocked(now)
 }
 
-// BeginThrottledClaim is [Scan.BeginClaim] for the claim of a throttled consumer. Such a claim leaves due rows behind and tracks them
-// itself, so it needs the mark only to find rows added since its last search. BeginThrottledClaim therefore moves the mark to
-// clock, the database's current time, instead of to the last claimed row.
+// BeginThrottledClaim is [Scan.BeginClaim] for the claim of a throttled consumer. Such a claim leaves due rows behind
+// and tracks them itself, so it needs the mark only to find rows added since its last search. BeginThrottledClaim
+// therefore moves the mark to clock, the database's current time, instead of to the last claimed row.
 func (s *Scan) BeginThrottledClaim(now time.Time, clock int64) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,9 +77,9 @@ func (s *Scan) BeginThrottledClaim(now time.Time, clock int64) Position {
 	return p
 }
 
-// nextLocked implements Next. The caller must hold s.mu.
+// nextLocked implements [Scan.BeginClaim]. The caller must hold s.mu.
 func (s *Scan) nextLocked(now time.Time) Position {
-	// Apply a rewind again, because a claim that was running at the time may have advanced the mark.
+	// Repeat the last rewind. A claim that was running during [Scan.Rewind] may have advanced the mark since.
 	if s.rewoundTo != 0 {
 		s.dueMark = min(s.dueMark, s.rewoundTo)
 		s.rewoundTo = 0
@@ -91,7 +91,7 @@ func (s *Scan) nextLocked(now time.Time) Position {
 	if periodic {
 		s.lastFullAt = now
 		s.shortcutsSuspended = false
-		s.keyMark.expiresAt = now // this claim searches the ordering keys without a mark too
+		s.keyMark.expiresAt = now // this claim searches the ordering keys without a key mark too
 	}
 
 	p := Position{
@@ -138,8 +138,8 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 
 // SuspendShortcuts turns off [Position.AllowShortcuts] until the next periodic full claim.
 //
-// The store calls it when blocked or scheduled rows have defeated the statement for a single row. Those rows remain,
-// so each further claim would run that statement in vain before the general one.
+// The store calls it when the shortcut that claims a single row has failed because of blocked or scheduled rows. Those
+// rows remain, so each further claim would run that statement in vain before the general one.
 func (s *Scan) SuspendShortcuts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +149,8 @@ func (s *Scan) SuspendShortcuts() {
 // RecordKeyScan records the result of a scan of the ordering keys. stoppedAtKey is the last key scanned, or "" if
 // the scan reached the end.
 //
-// The next claim resumes after that key, so that every key gets its turn. Seen also advances the mark past rows.
+// The next claim resumes after that key, so that every key gets its turn. RecordKeyScan also advances the mark to the
+// newest of rows that has no ordering key.
 func (s *Scan) RecordKeyScan(rows []Row, stoppedAtKey string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,9 +169,10 @@ func (s *Scan) RecordKeylessClaim(rows []Row, keyed bool) {
 	s.recordClaimedRows(rows)
 }
 
-// RecordDueKeysClaim records the result of claim_due_keys, the statement that finds ordering keys by due time. complete is
-// true if that statement has seen all due rows, and claims then keep starting with it for [sparseModeDuration].
-// Otherwise the next claim starts with the scan of the keys, so that no key is starved.
+// RecordDueKeysClaim records the result of claim_due_keys, the statement that finds ordering keys by due time. complete
+// is true if that statement has seen all due rows. Claims then start with it for [sparseModeDuration], which further
+// complete claims do not extend. If complete is false, the next claim starts with the scan of the keys, so that no key
+// is starved.
 func (s *Scan) RecordDueKeysClaim(rows []Row, complete bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,9 +186,10 @@ func (s *Scan) RecordDueKeysClaim(rows []Row, complete bool, now time.Time) {
 	s.recordClaimedRows(rows)
 }
 
-// RecordUnmarkedKeyScan records the result of a statement that scanned ordering keys without a mark; see
-// [keyMark.recordUnmarkedSearch]. The resulting key mark lasts until the next periodic full claim, which expires it in
-// [Scan.nextLocked]. The expiry set here is only an upper limit, which allows for the longest cooldown.
+// RecordUnmarkedKeyScan records the result of a statement that scanned ordering keys without a key mark. See
+// [keyMark.recordUnmarkedSearch] for afterKey, stoppedAtKey and oldest. The resulting key mark lasts until the next
+// periodic full claim, which expires it in [Scan.nextLocked]. The expiry set here is only an upper limit, which allows
+// for the longest cooldown.
 func (s *Scan) RecordUnmarkedKeyScan(rows []Row, afterKey, stoppedAtKey string, oldest int64, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,7 +211,7 @@ func (s *Scan) ResumeAfter(rows []Row) {
 		return
 	}
 
-	// Move the mark back to any of these rows, and then forward to the newest of them.
+	// recordClaimedRows only advances the mark, so first move it back to one of these rows.
 	s.dueMark = rows[firstKeyless].Due
 	s.recordClaimedRows(rows)
 }

@@ -22,20 +22,20 @@ type Detector struct {
 type outageState struct {
 	failures                int  // unclassified failures since the last backoff ended
 	down                    bool // publishing is stopped until the backoff ends
-	trips                   int  // how often the detector went down
-	lastFailureWasRowsFirst bool
-	shortBackoffs           int // the trips that got the shortest backoff; see [Detector.AdvanceBackoff]
+	trips                   int  // how often the detector went down ("tripped") during this outage
+	lastFailureWasRowsFirst bool // the row of the last counted failure had not failed before
+	shortBackoffs           int  // the trips that got the shortest backoff; see [Detector.AdvanceBackoff]
 
 	// These fields serve [Detector.Readiness].
 	readinessErr      error     // the last publish error of the outage
 	retryBy           time.Time // the latest time at which the next probe begins; readinessErr expires then
 	lastFailedSeq     int64     // the row of the last unclassified failure, or 0
-	severalRowsFailed bool      // with unclassified errors
+	severalRowsFailed bool      // more than one row has failed with an unclassified error
 }
 
-// maxUnavailableCounts limits Detector.unavailableCounts. An entry is not removed when another forwarder
-// publishes its row, so the map would otherwise keep growing. The limit applies only when the
-// broker responds, because the penalties are needed during an outage.
+// maxUnavailableCounts limits Detector.unavailableCounts. An entry is not removed when another forwarder publishes its
+// row, so the map would otherwise keep growing. A map above the limit is cleared only when the broker responds, because
+// [Detector.Penalty] needs the counts during an outage.
 const maxUnavailableCounts = 10_000
 
 // NewDetector returns a detector that considers the broker available.
@@ -72,9 +72,9 @@ func (d *Detector) RecordUnavailable(seq int64, err error, now time.Time) (tripp
 // RecordUnclassified records an error that either the message or the broker may have caused. It reports
 // whether the detector went down as a result.
 //
-// failure is the result of [Throttle.RecordFailure] for the same error. If failure.Expected is set, the error does not count
-// toward an outage. During an outage, Unclassified also makes [Detector.Readiness] return err, once several rows have
-// failed.
+// failure is the result of [Throttle.RecordFailure] for the same error. If failure.Expected is set, the error does not
+// count toward an outage. During an outage, RecordUnclassified also makes [Detector.Readiness] return err, once several
+// rows have failed.
 func (d *Detector) RecordUnclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
 	if !failure.Expected {
 		d.lastFailureWasRowsFirst = failure.First
@@ -108,9 +108,9 @@ func (d *Detector) Trips() int { return d.trips }
 // AdvanceBackoff returns how long the next claim must wait. The first call after the detector went down
 // starts the backoff. Once AdvanceBackoff has returned 0, the detector is no longer down.
 //
-// After unclassified errors, the backoff stays at 1 s while the probes find untried rows. A new
-// forwarder therefore passes 100 failing rows in about 15 s, or in up to 5 min if they have failed
-// before.
+// After unclassified errors, the backoff stays at its minimum of 1 s while the probes find rows that have not failed
+// before. A new forwarder therefore gets past 100 failing rows in about 15 s. If they have failed before, that takes up
+// to 5 min.
 func (d *Detector) AdvanceBackoff(now time.Time) time.Duration {
 	if d.down {
 		if d.backoffEnd.IsZero() {
