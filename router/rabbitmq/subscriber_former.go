@@ -26,6 +26,7 @@ type formerConsumerCheck struct {
 //  1. Before a consumer starts, the function records whether the queue has no other consumer.
 //  2. If it had none, and has exactly one after a reconnect, the function sets a deadline of formerConsumerTimeout.
 //     It returns true until that number changes or the deadline passes.
+//     The health check of the subscriber, Ping, succeeds during this wait.
 //  3. It then clears the deadline and repeats step 1. If the other consumer is a competing replica, later reconnects
 //     therefore do not wait.
 //
