@@ -84,7 +84,7 @@ func validateStoreAndConsumer(storeErr error, consumer string) error {
 
 // resume ends a pause and extends the grace periods of the consumer's messages, in one transaction.
 func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
-	end := func(ctx context.Context) error {
+	endPause := func(ctx context.Context) error {
 		// Resume deletes the pause, so its start time must be read first.
 		list, err := s.pauses.Pauses(ctx)
 		if err != nil {
@@ -103,10 +103,10 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 	}
 
 	// The resume joins the caller's transaction if ctx has one, and otherwise runs in a new one.
-	if _, noTx := s.db.Work().Conn(ctx); noTx != nil {
-		err = s.db.InNewTx(ctx, end, uow.At(sql.LevelReadCommitted))
+	if _, noTxErr := s.db.Work().Conn(ctx); noTxErr != nil {
+		err = s.db.InNewTx(ctx, endPause, uow.At(sql.LevelReadCommitted))
 	} else {
-		err = s.db.Work().Do(ctx, end)
+		err = s.db.Work().Do(ctx, endPause)
 	}
 
 	return changed && err == nil, err

@@ -90,17 +90,17 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 
 // executorOf returns the executor of the delivery of msg, or nil.
 func executorOf(msg *message.Message) *executor {
-	n, _ := msg.Context().Value(attemptKey{}).(*attemptContext)
-	if n == nil {
+	attempt, _ := msg.Context().Value(attemptKey{}).(*attemptContext)
+	if attempt == nil {
 		return nil
 	}
 
 	// An in-process broker can pass on the context of another handler's delivery. The executor in that context belongs
 	// to the other delivery.
-	if n.executor.record.Delivery != delivery.OfMessage(msg) {
+	if attempt.executor.record.Delivery != delivery.OfMessage(msg) {
 		return nil
 	}
-	return n.executor
+	return attempt.executor
 }
 
 // handle runs the whole delivery. If an earlier message with the same ordering key is unprocessed, it
@@ -205,8 +205,8 @@ var (
 // runAttempt calls next once and acts on the result. Its frame is on the stack while the handler runs, and a deep stack
 // costs every delivery. The code that copies large structs is therefore in other functions.
 func (e *executor) runAttempt() ([]*message.Message, error) {
-	hasAdvanceCount, ok, err := e.beginAttempt()
-	if !ok {
+	hasAdvanceCount, mayRun, err := e.beginAttempt()
+	if !mayRun {
 		return nil, err
 	}
 
@@ -215,15 +215,15 @@ func (e *executor) runAttempt() ([]*message.Message, error) {
 	e.record.Delivery.SetOutcome(delivery.Unknown, nil)
 	e.record.Delivery.SetAbandonedBy(nil)
 
-	sighting := e.payloads.BeginDelivery(e.record.Delivery)
-	produced, hasSeveralPayloads, err := e.callNext(sighting)
+	tracked := e.payloads.BeginDelivery(e.record.Delivery)
+	produced, hasSeveralPayloads, err := e.callNext(tracked)
 	e.msg.SetContext(e.ctx)
 
 	if hasSeveralPayloads {
-		warnIfIDReused(&e.job, sighting, err)
+		warnIfIDReused(&e.job, tracked, err)
 	}
 
-	return e.afterAttempt(sighting, hasAdvanceCount, produced, err)
+	return e.afterAttempt(tracked, hasAdvanceCount, produced, err)
 }
 
 // afterAttempt returns the result of a delivery for which next has returned produced and err.
@@ -231,7 +231,7 @@ func (e *executor) runAttempt() ([]*message.Message, error) {
 // A nil error does not prove a success, because the application's middlewares can drop an error or skip the
 // handler. The outcome that the inner stages have reported decides.
 func (e *executor) afterAttempt(
-	sighting identity.TrackedDelivery,
+	tracked identity.TrackedDelivery,
 	hasAdvanceCount bool,
 	produced []*message.Message,
 	err error,
@@ -243,7 +243,7 @@ func (e *executor) afterAttempt(
 	}
 
 	if err != nil {
-		return nil, e.afterError(sighting, err, hasAdvanceCount)
+		return nil, e.afterError(tracked, err, hasAdvanceCount)
 	}
 
 	outcome, cause := d.Outcome()
@@ -286,29 +286,29 @@ func (e *executor) afterAttempt(
 
 	// Under Config.Strict, a message that was skipped as the duplicate of another payload is stored as dead.
 	if e.payloadSaver != nil {
-		return produced, e.payloadSaver.saveIfSkipped(e, sighting)
+		return produced, e.payloadSaver.saveIfSkipped(e, tracked)
 	}
 	return produced, nil
 }
 
 // callNext runs the following stages, and then ends the sighting s. hasSeveralPayloads describes the message's ID.
-func (e *executor) callNext(s identity.TrackedDelivery) (produced []*message.Message, hasSeveralPayloads bool, err error) {
+func (e *executor) callNext(tracked identity.TrackedDelivery) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	// Under Config.Strict, a success must not hide a failed message with the same ID and another payload. If there may
 	// be one, the payloadSaver runs the stages instead, and retains that message.
-	if e.payloadSaver != nil && e.payloadSaver.maySupersede(e.record.Delivery, s) {
-		return e.payloadSaver.callNextAndSave(e, s)
+	if e.payloadSaver != nil && e.payloadSaver.maySupersede(e.record.Delivery, tracked) {
+		return e.payloadSaver.callNextAndSave(e, tracked)
 	}
 
 	// Leave is deferred, because other deliveries of the ID can wait for it, even after a panic.
-	defer func() { hasSeveralPayloads = e.payloads.EndDelivery(s, e.record.Delivery) }()
+	defer func() { hasSeveralPayloads = e.payloads.EndDelivery(tracked, e.record.Delivery) }()
 	produced, err = e.chooser.callAndWatch(e.next)
 	return produced, false, err
 }
 
 // beginAttempt starts an attempt. Under CountBeforeStart, it writes the advance count to the store, and reports whether
-// it did. If ok is false, the handler must not run: beginAttempt has tried to store the message, as dead or in the
+// it did. If mayRun is false, the handler must not run: beginAttempt has tried to store the message, as dead or in the
 // retry queue, and err is the result of the delivery.
-func (e *executor) beginAttempt() (hasAdvanceCount, ok bool, err error) {
+func (e *executor) beginAttempt() (hasAdvanceCount, mayRun bool, err error) {
 	d := e.record.Delivery
 
 	// An invalid message is in the retry queue only because its dead hook has failed, so only the hook is retried.

@@ -34,26 +34,26 @@ import (
 // another replica has recorded since it began.
 func Attempt(ctx context.Context) (int, error) {
 	d := delivery.FromContext(ctx)
-	n, _ := ctx.Value(attemptKey{}).(*attemptContext)
+	attempt, _ := ctx.Value(attemptKey{}).(*attemptContext)
 	if d == nil {
 		return 0, nil
 	}
 
 	// The caller is a subscriber decorator, which runs before Attempts and is therefore outside the handler.
-	if n == nil && d.HasInbox {
+	if attempt == nil && d.HasInbox {
 		return 0, nil
 	}
 
 	// An in-process broker can pass on the context of another handler's delivery. n then belongs to that handler, and
 	// its count does not apply here.
-	isCounted := n != nil &&
-		n.executor.record.Delivery == realDelivery(d) &&
-		message.HandlerNameFromCtx(n) == message.HandlerNameFromCtx(ctx)
+	isCounted := attempt != nil &&
+		attempt.executor.record.Delivery == realDelivery(d) &&
+		message.HandlerNameFromCtx(attempt) == message.HandlerNameFromCtx(ctx)
 	if !isCounted {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
 
-	return n.loadNumber(ctx)
+	return attempt.loadNumber(ctx)
 }
 
 // messageFinder reads failure counts; see [delivery.FindOptions]. The stores of package
@@ -102,7 +102,7 @@ func (c *attemptContext) loadNumber(ctx context.Context) (int, error) {
 	}
 
 	e := c.executor
-	r := c.executor.record
+	r := e.record
 	if r.Key.Validate() != nil { // such a message is dead after its first failure
 		return 1, nil
 	}

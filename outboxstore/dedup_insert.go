@@ -44,16 +44,16 @@ func newAppendBatch(envelopes []Envelope, isOutbox bool) *appendBatch {
 
 slots:
 	for i := range envelopes {
-		ids := b.dedupKeys(i)
-		for _, id := range ids {
-			if first, repeats := b.slotByDedupKey[id]; repeats {
+		keys := b.dedupKeys(i)
+		for _, key := range keys {
+			if first, repeats := b.slotByDedupKey[key]; repeats {
 				b.repeatOf[i] = first
 				continue slots
 			}
 		}
 
-		for _, id := range ids {
-			b.slotByDedupKey[id] = i
+		for _, key := range keys {
+			b.slotByDedupKey[key] = i
 		}
 
 		b.uniqueSlots = append(b.uniqueSlots, i)
@@ -64,11 +64,11 @@ slots:
 
 // firstSlotWith returns the slot of the first envelope that has the key id. A batch of one envelope has no map to look
 // in.
-func (b *appendBatch) firstSlotWith(id dedupKey) (i int, ok bool) {
+func (b *appendBatch) firstSlotWith(key dedupKey) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
-		return 0, slices.Contains(b.dedupKeys(0), id)
+		return 0, slices.Contains(b.dedupKeys(0), key)
 	}
-	i, ok = b.slotByDedupKey[id]
+	i, ok = b.slotByDedupKey[key]
 	return i, ok
 }
 
@@ -153,9 +153,9 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 	from := 0
 	size := 0
 	for i := range rows {
-		bytes := len(rows[i].payload) + len(rows[i].Metadata)
+		rowSize := len(rows[i].payload) + len(rows[i].Metadata)
 		tooManyRows := i-from == chunkRows
-		tooManyBytes := i > from && size+bytes > chunkBytes // a single row may exceed the limit
+		tooManyBytes := i > from && size+rowSize > chunkBytes // a single row may exceed the limit
 		if tooManyRows || tooManyBytes {
 			chunks = append(chunks, rows[from:i])
 			from = i
@@ -163,7 +163,7 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 		}
 
 		rows[i].Place = i - from
-		size += bytes
+		size += rowSize
 	}
 
 	return append(chunks, rows[from:])

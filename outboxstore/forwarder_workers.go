@@ -201,24 +201,24 @@ func (r *forwarderRun) moveOutageCausesLast(entries []queueEntry) []queueEntry {
 	defer r.mu.Unlock()
 
 	penalty := func(entry queueEntry) int { return r.outageDetector.Penalty(entry.rows[0].claimed.Lease.Seq) }
-	var last []queueEntry
+	var penalized []queueEntry
 	entries = slices.DeleteFunc(entries, func(entry queueEntry) bool {
 		if penalty(entry) == 0 {
 			return false
 		}
-		last = append(last, entry)
+		penalized = append(penalized, entry)
 		return true
 	})
 
-	if len(last) == 0 {
+	if len(penalized) == 0 {
 		return entries
 	}
 
-	slices.SortStableFunc(last, func(a, b queueEntry) int { return penalty(a) - penalty(b) })
+	slices.SortStableFunc(penalized, func(a, b queueEntry) int { return penalty(a) - penalty(b) })
 
 	// The merged rows can have different topics and ordering keys, so they are never a group.
 	var merged []*leasedRow
-	for _, entry := range last {
+	for _, entry := range penalized {
 		merged = append(merged, entry.rows...)
 	}
 

@@ -25,7 +25,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 	// After a wait for a lock, the loop starts again. Rows that it has erased are no longer selected.
 	err = m.retryWhileLocked(ctx, func() (*memoryLock, error) {
 		for _, row := range m.rows {
-			r := erasableRow{
+			before := erasableRow{
 				topic:          row.envelope.Topic,
 				id:             row.envelope.Message.UUID,
 				tenant:         row.envelope.Tenant,
@@ -35,7 +35,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 			}
 
 			// Skip a row that an open transaction has inserted or is completing.
-			if row.openTx != nil || !r.selectedBy(e) {
+			if row.openTx != nil || !before.selectedBy(e) {
 				continue
 			}
 
@@ -46,7 +46,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 				}
 				row.erase()
 			}
-			countErased(&result, r) // r has the state from before the erasure, which shows whether it cancels the row
+			countErased(&result, before) // the earlier state shows whether the erasure cancels the message
 		}
 
 		return nil, nil

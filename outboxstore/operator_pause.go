@@ -76,8 +76,8 @@ func validatePauseName(storeErr error, topic string) error {
 
 	// A forwarder obeys a pause by excluding the name in its topic filter, so the name must be valid in such a filter.
 	// Fault describes what is wrong with the filter, or returns "".
-	if fault := storage.ExceptTopics(topic).Problem(); fault != "" {
-		return errors.New("outboxstore: the pause " + fault)
+	if problem := storage.ExceptTopics(topic).Problem(); problem != "" {
+		return errors.New("outboxstore: the pause " + problem)
 	}
 
 	return nil

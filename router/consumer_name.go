@@ -89,9 +89,9 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	p := &h.plan
 
 	// The query below needs the SQL store. The warning concerns only a former name that is the bare handler name.
-	_, inTables := r.store.renames.(*inboxstore.Store)
+	_, isSQLStore := r.store.renames.(*inboxstore.Store)
 	renamedByService := h.formerLookup != nil && p.formerName == p.spec.name
-	if !inTables || !renamedByService || p.deliversOtherConsumer() {
+	if !isSQLStore || !renamedByService || p.deliversOtherConsumer() {
 		return nil
 	}
 
@@ -229,12 +229,12 @@ func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error
 	// The former name of a throttled consumer may now be its intake, the handler that stores the broker's messages
 	// for it. An intake has an inbox row for every message that it has stored. If those rows counted as duplicates,
 	// the throttled consumer would skip all its messages.
-	intake, err := f.mayBeIntakeOf(ctx, key)
+	mayBeIntakeRow, err := f.mayBeIntakeOf(ctx, key)
 	if err != nil {
 		return false, err
 	}
 
-	return !intake, nil
+	return !mayBeIntakeRow, nil
 }
 
 // recordRenameAndCheckRows reports whether the inbox may still have rows under the consumer's former name. Once

@@ -63,7 +63,7 @@ type tableLocation struct {
 func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
 	for table, marks := range t.marksTableOf {
 		delete(schemas, marks)
-		if schema, pinned := schemas[table]; pinned {
+		if schema, found := schemas[table]; found {
 			schemas[marks] = schema
 		}
 	}
@@ -177,8 +177,10 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 	cacheDisabled := t.tooManyPaths
 	t.mu.Unlock()
 
+	calledByInbox := path != ""
+
 	// The cache has overflowed and stays empty, so location is nil, and the table names remain unqualified.
-	if cacheDisabled && path != "" {
+	if cacheDisabled && calledByInbox {
 		return location, nil
 	}
 	if location != nil && time.Now().Before(location.expires) {
@@ -189,7 +191,7 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 	if err != nil {
 		return nil, err
 	}
-	if path == "" {
+	if !calledByInbox {
 		return t.newLocation(schemas), nil
 	}
 
@@ -294,15 +296,15 @@ func txAddress(native any) *byte {
 // qualify returns query with schema-qualified table names.
 //
 // It caches up to maxStatements results, because the stores run the same statements for every message.
-func (p *tableLocation) qualify(query string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (l *tableLocation) qualify(query string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	qualified, known := p.statements[query]
+	qualified, known := l.statements[query]
 	if !known {
-		qualified = p.replacer.Replace(query)
-		if len(p.statements) < maxStatements {
-			p.statements[query] = qualified
+		qualified = l.replacer.Replace(query)
+		if len(l.statements) < maxStatements {
+			l.statements[query] = qualified
 		}
 	}
 
@@ -318,17 +320,17 @@ type qualifyingConn struct {
 
 // OutboxSchema returns the quoted schema to which the outbox is pinned, or "" if it follows search_path. The outbox
 // store calls it through output.SchemaPinner, because it caches its check of the table for each schema.
-func (l *qualifyingConn) OutboxSchema() string { return l.location.schemas[l.tables.outboxTable] }
+func (c *qualifyingConn) OutboxSchema() string { return c.location.schemas[c.tables.outboxTable] }
 
-func (l *qualifyingConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	n, err := l.Conn.Exec(ctx, l.location.qualify(query), args...)
-	l.tables.clearIfUndefinedTable(err)
+func (c *qualifyingConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	n, err := c.Conn.Exec(ctx, c.location.qualify(query), args...)
+	c.tables.clearIfUndefinedTable(err)
 	return n, err
 }
 
-func (l *qualifyingConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	rows, err := l.Conn.Query(ctx, l.location.qualify(query), args...)
-	l.tables.clearIfUndefinedTable(err)
+func (c *qualifyingConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
+	rows, err := c.Conn.Query(ctx, c.location.qualify(query), args...)
+	c.tables.clearIfUndefinedTable(err)
 	return rows, err
 }
 

@@ -82,8 +82,8 @@ func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel)
 func (s sessionTx) Callbacks() func() func() {
 	hooksBefore := s.t.hookCount()
 	return func() func() {
-		due := s.t.takeHooks(hooksBefore)
-		return func() { runHooks(due, notCommitted) }
+		removed := s.t.takeHooks(hooksBefore)
+		return func() { runHooks(removed, notCommitted) }
 	}
 }
 
@@ -133,8 +133,8 @@ type serializedConn struct {
 // OutboxSchema forwards the method of [qualifyingConn], which the embedded interface would hide. If no tables are
 // pinned, it returns the schema that the dialect's names configure, or "".
 func (c serializedConn) OutboxSchema() string {
-	if l, ok := c.Conn.(*qualifyingConn); ok {
-		return l.OutboxSchema()
+	if pinned, ok := c.Conn.(*qualifyingConn); ok {
+		return pinned.OutboxSchema()
 	}
 	return c.t.work.dialect.Names().Schema
 }

@@ -96,9 +96,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 
 	// Clean up unless a goroutine takes the subscription over. This is deferred, because a function
 	// in the configuration may panic.
-	running := false
+	handedOver := false
 	defer func() {
-		if !running {
+		if !handedOver {
 			q.cancel()
 
 			// newSubscription has told the router to delay its handlers until the queue has been searched for messages
@@ -125,7 +125,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	// Under Strict, a recorded warning is about to fail the router's startup. Do not consume in that case: the broker
 	// would send messages that no handler receives, and their return would count toward the queue's delivery limit.
 	if policy.WillFailStartup() {
-		running = true
+		handedOver = true
 		go q.idleUntilEnd()
 		return q.out, nil
 	}
@@ -135,7 +135,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q, queue %q: %w", topic, q.queue, err)
 	}
 
-	running = true
+	handedOver = true
 	if first != nil {
 		q.reportConsuming(first)
 	} else { // an undecodable message has closed the connection
@@ -233,8 +233,8 @@ func (*Subscriber) Redelivered(msg *message.Message) bool { return Redelivered(m
 // With an InFlight of 1, the delay also holds up later messages. Before RabbitMQ 4.3, these
 // requeues count as deliveries, and reach a limit of 20 after about an hour.
 func (*Subscriber) GiveBack(msg *message.Message) {
-	if givenBack := delivery.BrokerInfoIn(msg.Context()).RequeueRequested; givenBack != nil {
-		givenBack.Store(true)
+	if requeue := delivery.BrokerInfoIn(msg.Context()).RequeueRequested; requeue != nil {
+		requeue.Store(true)
 	}
 	msg.Nack()
 }
@@ -287,7 +287,7 @@ const subscriberWriteTimeout = 30 * time.Second
 
 // newSubscriberConnection returns a connection that is opened on first use.
 func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
-	connection := cfg.Connection
-	connection.Reconnect = nil // each subscription applies this backoff itself, between its attempts to consume
-	return newConnection(connection, cfg.Credentials, subscriberWriteTimeout, logger)
+	connConfig := cfg.Connection
+	connConfig.Reconnect = nil // each subscription applies this backoff itself, between its attempts to consume
+	return newConnection(connConfig, cfg.Credentials, subscriberWriteTimeout, logger)
 }

@@ -31,10 +31,10 @@ func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 
 	// If the database's encoding cannot represent the operator's name or the reason, the write is repeated with a text
 	// function that escapes them. The paused name is never escaped, because it must match its consumer or topic.
-	err = storage.RetryEscaped(func(text func(string) string) error {
+	err = storage.RetryEscaped(func(escape func(string) string) error {
 		return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			// The statement returns a row only if the pause is new.
-			args := []any{t.box, p.Name, text(p.By), text(p.Reason)}
+			args := []any{t.box, p.Name, escape(p.By), escape(p.Reason)}
 			changed, err = tx.Row(ctx, "pause", args, new(string))
 			if err != nil {
 				return err

@@ -106,7 +106,12 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 		return nil, false // the payload is not JSON
 	}
 
-	for _, s := range []spelling{{}, {spaceAfterColon: true}, {unescaped: true}, {spaceAfterColon: true, unescaped: true}} {
+	for _, s := range []spelling{
+		{}, // the compact form itself
+		{spaceAfterColon: true},
+		{unescaped: true},
+		{spaceAfterColon: true, unescaped: true},
+	} {
 		other := s.apply(compact.Bytes())
 		if m.contains(other) {
 			return other, true

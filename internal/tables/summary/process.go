@@ -69,21 +69,21 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 // if a message was published after the expiry, or if a live router has no report.
 func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Process) {
 	seen := false
-	unreported := false
+	hasLiveRouterWithoutReport := false
 	for _, h := range heartbeats {
 		if h.Live() && h.Report == nil {
-			unreported = true
+			hasLiveRouterWithoutReport = true
 		}
 		if !h.Forwards() {
 			continue
 		}
 
 		// The first heartbeat of a forwarder is the latest. If it has expired, the loop has already passed all live
-		// heartbeats, because those are newer. unreported then covers every live router.
+		// heartbeats, because those are newer. hasLiveRouterWithoutReport then covers every live router.
 		if !seen {
 			seen = true
 			p.Age = h.Age
-			p.Expired = !h.Live() && !unreported && !activeAfterExpiry(h, lastActive)
+			p.Expired = !h.Live() && !hasLiveRouterWithoutReport && !activeAfterExpiry(h, lastActive)
 		}
 
 		if h.Live() {
