@@ -38,12 +38,13 @@ type memoryRetry struct {
 	// key.
 	lastAcceptedSeq int64
 
-	// claims counts how often a subscriber has leased the retry, whether or not the delivery failed.
+	// claims counts how often a subscriber has leased the retry, whether or not the delivery failed. Each claim reports
+	// it as its Attempt.
 	claims       int
 	leaseToken   string // empty unless leased
-	startedToken string // the token of the latest lease whose delivery has started
+	startedToken string // equals leaseToken once the delivery has started; Cancel and Reschedule are then too late
 
-	// due is when the retry can be claimed, and until is when its lease expires.
+	// due is when the retry can be claimed, and leaseUntil is when its lease expires.
 	due, leaseUntil time.Time
 }
 
@@ -56,7 +57,6 @@ type memoryDead struct {
 
 // row returns the dead message as operators see it, with a separate copy of its content.
 func (d *memoryDead) row() DeadRow {
-	// The record holds the message, and details holds the other fields of the envelope.
 	e := d.envelopeFields
 	e.Message = d.envelope().Message
 	return DeadRow{
@@ -88,7 +88,7 @@ func (t *memoryRecords) nextSeq() int64 {
 	return t.lastSeq
 }
 
-// retriesOf returns a consumer's retry queue in order. The caller holds the lock.
+// retriesOf returns a consumer's retry queue, sorted by row number. The caller holds the lock.
 func (t *memoryRecords) retriesOf(consumer string) (queue []*memoryRetry) {
 	for id, r := range t.retrying {
 		if id.consumer == consumer {

@@ -66,7 +66,8 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	return list, wrap("read pauses", err)
 }
 
-// validateStoreAndConsumer returns the store's error, if there is one, or else the error for an invalid name.
+// validateStoreAndConsumer returns storeErr, the result of the caller's validation of the store, if that is not nil.
+// Otherwise it checks that consumer is a valid name.
 func validateStoreAndConsumer(storeErr error, consumer string) error {
 	if storeErr != nil {
 		return storeErr

@@ -15,8 +15,9 @@ import (
 )
 
 // A stored message is one that the inbox delivers from its own table, instead of a broker. An advance count is the
-// failure that CountBeforeStart records before the handler runs, so that a crash counts as an attempt. A sighting is
-// the record of one delivery in [identity.ReuseDetector], which detects an ID that arrives with different payloads.
+// failure that CountBeforeStart records before the handler runs, so that a crash counts as an attempt. A tracked
+// delivery is an entry in e.payloads, an [identity.ReuseDetector], which detects an ID that arrives with different
+// payloads.
 
 // executor runs one delivery in [Attempts]. This file has the steps before and after the handler, and
 // attempts_executor_failure.go the steps after a failure. There, [decide] chooses the outcome, the writer stores it,
@@ -54,15 +55,16 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 
 	d := j.record.Delivery
 
-	// The inbox store calls [attemptsStage.ReportReusedID] through this field, if an intake of package throttle
-	// finds that its ID belongs to another payload.
+	// An intake of package throttle passes this field to the inbox store. The store calls
+	// [attemptsStage.ReportReusedID] if the message supersedes a dead message with the same ID and another payload.
 	if d.ReuseReporter == nil {
 		d.ReuseReporter = a
 	}
 
-	// These details accompany the writes of the message to the store. ProtectOtherPayload forbids replacing a row that has the
-	// same ID and another payload. TopicKey and RecordKeys let the store order the message behind those that were
-	// stored under other ordering settings.
+	// These details accompany the writes of the message to the store. Under Config.Strict (a.payloadSaver is set),
+	// ProtectOtherPayload keeps a broker's message from replacing a row that has the same ID and another payload.
+	// TopicKey and RecordKeys let the store order the message behind those that were stored under other ordering
+	// settings.
 	details := &j.record.Details
 	details.ProtectOtherPayload = a.payloadSaver != nil && d.Stored == nil
 	details.OrderingKey = j.policy.OrderingKey
@@ -77,9 +79,9 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	e.ackDeadline = ackDeadlineTracker{job: j}
 	e.chooser.executor = e
 
-	// A strategy names the row in which a failed message is stored, and Plain uses the ID with which it was delivered.
-	// The chooser switches strategies if a middleware changes IDs or splits messages. Without middlewares (ids.Final),
-	// only the row of a stored message can call for that.
+	// A strategy names the row in which a failed message is stored. Plain uses the ID with which the message was
+	// delivered. The watcher makes the chooser switch strategies if a middleware changes IDs or splits messages. It
+	// also runs for a stored message, whose row can record such a change even if the handler now has no middlewares.
 	j.strategy = identity.Plain{Entered: &j.record}
 	if !a.ids.HasNoMiddlewares || d.Stored != nil {
 		e.chooser.startWatcher()
@@ -154,7 +156,7 @@ func (e *executor) handle() (_ []*message.Message, err error) {
 		// The delivery is acked, because the message is either finished or stored. If that ack is too late, the broker
 		// redelivers the message, and rememberIfOverdue lets that redelivery be recognized.
 		e.ackDeadline.rememberIfOverdue(e.storedRowID)
-		e.unackedAttempts.forget(e.record.Key)
+		e.unackedAttempts.forget(e.record.Key) // Attempt needs this count only while the broker has the message
 		return produced, nil
 	}
 }
@@ -179,8 +181,8 @@ func (e *executor) storeInsteadOfRunning() (stored bool, err error) {
 }
 
 var (
-	// errRetryDue tells run that a failed delivery has waited out its backoff in the process, so the
-	// handler should run again.
+	// errRetryDue tells handle that a failed delivery has waited out its backoff in the process, so the handler should
+	// run again.
 	errRetryDue = errors.New("the message's retry is due")
 	// errStillInBackoff nacks a redelivered message that is still in its backoff, when the delivery has waited
 	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
@@ -195,9 +197,9 @@ var (
 	errPresumedCrash = errors.New("the delivery started but did not finish; the process may have crashed")
 	// errSwallowed is the error of a stored message that a middleware acks after its handler has failed.
 	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
-	// errDropped is the error of a message that a middleware acks after it has passed the message on. The middleware
-	// may have mistaken that run for a success, so the ack could lose the message. It may also be a filter, so the
-	// message is dead without a retry or the dead hook.
+	// errDropped is the error of a message that a middleware acks without calling the handler, although it let the
+	// message through in an earlier run that did not process it. A deduplicating middleware does that, so the ack could
+	// lose the message. The middleware may also be a filter, so the message is dead without a retry or the dead hook.
 	errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on earlier; " +
 		"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 )
@@ -217,7 +219,7 @@ func (e *executor) runAttempt() ([]*message.Message, error) {
 
 	tracked := e.payloads.BeginDelivery(e.record.Delivery)
 	produced, hasSeveralPayloads, err := e.callNext(tracked)
-	e.msg.SetContext(e.ctx)
+	e.msg.SetContext(e.ctx) // the following stages may have replaced the context
 
 	if hasSeveralPayloads {
 		warnIfIDReused(&e.job, tracked, err)
@@ -291,7 +293,8 @@ func (e *executor) afterAttempt(
 	return produced, nil
 }
 
-// callNext runs the following stages, and then ends the sighting s. hasSeveralPayloads describes the message's ID.
+// callNext runs the following stages, and then ends the tracking of the delivery. hasSeveralPayloads reports whether
+// the message's ID has arrived with different payloads.
 func (e *executor) callNext(tracked identity.TrackedDelivery) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	// Under Config.Strict, a success must not hide a failed message with the same ID and another payload. If there may
 	// be one, the payloadSaver runs the stages instead, and retains that message.
@@ -299,7 +302,7 @@ func (e *executor) callNext(tracked identity.TrackedDelivery) (produced []*messa
 		return e.payloadSaver.callNextAndSave(e, tracked)
 	}
 
-	// Leave is deferred, because other deliveries of the ID can wait for it, even after a panic.
+	// Other deliveries of the ID can wait for EndDelivery, so it must run even after a panic.
 	defer func() { hasSeveralPayloads = e.payloads.EndDelivery(tracked, e.record.Delivery) }()
 	produced, err = e.chooser.callAndWatch(e.next)
 	return produced, false, err
@@ -377,7 +380,7 @@ func (e *executor) finishDelivery(err error) error {
 
 	// The summary lists the IDs and ordering keys of the stored messages, and later deliveries skip their lookup if it
 	// shows nothing that blocks them. Unless this message was handled or filtered, it may now be stored, and the
-	// summary would let later messages overtake it. Only a subscriber that sets Hold.Arrived uses summaries.
+	// summary would let later messages overtake it. Summaries are used only if the subscriber sets ArrivedAt.
 	if usesSummaries := !d.Ordering.ArrivedAt.IsZero(); usesSummaries {
 		outcome, _ = d.Outcome()
 		storedNothing := err == nil && (outcome == delivery.Handled || outcome == delivery.Filtered)
@@ -389,9 +392,12 @@ func (e *executor) finishDelivery(err error) error {
 	return err
 }
 
-// storeIfNackDiscards stores the message in the retry queue if the delivery is ending, and a nack after cause would
-// discard a message that the broker should redeliver. It reports whether it did, so that the delivery can be acked.
-// Storing the message can break its order, but the nack would lose it. A phantom is no real message, and is not stored.
+// storeIfNackDiscards stores the message in the retry queue if a nack after cause would discard it, and the outer
+// stages can no longer hold it unacked. That is the case at shutdown, after a cancellation, and while the goroutine
+// exits. It reports whether it stored the message, so that the delivery can be acked.
+//
+// Storing the message can break its order, but the nack would lose it. ErrPhantom means an empty delivery from a
+// closing AMQP channel, which has nothing to store.
 func (e *executor) storeIfNackDiscards(cause error) bool {
 	d := e.record.Delivery
 	nackDiscards := d.NackDiscards != nil && d.NackDiscards(cause)
@@ -404,7 +410,7 @@ func (e *executor) storeIfNackDiscards(cause error) bool {
 	case <-e.ctx.Done():
 	default:
 		if !errors.Is(cause, errGoroutineExited) {
-			return false // the pipeline holds the message
+			return false // the outer stages hold the message and run it again
 		}
 	}
 
@@ -412,7 +418,7 @@ func (e *executor) storeIfNackDiscards(cause error) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), failureWriteTimeout)
 	defer cancel()
 
-	e.record.BeforeMiddlewares.Restore(e.msg)
+	e.record.BeforeMiddlewares.Restore(e.msg) // its retry passes through the middlewares again
 
 	// Another process may have found that the consumer splits messages, which changes how the row is named. If that
 	// cannot be read in time, the current strategy names the row.

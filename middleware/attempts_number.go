@@ -44,8 +44,8 @@ func Attempt(ctx context.Context) (int, error) {
 		return 0, nil
 	}
 
-	// An in-process broker can pass on the context of another handler's delivery. n then belongs to that handler, and
-	// its count does not apply here.
+	// An in-process broker can pass on the context of another handler's delivery. attempt then belongs to that handler,
+	// and its count does not apply here.
 	isCounted := attempt != nil &&
 		attempt.executor.record.Delivery == realDelivery(d) &&
 		message.HandlerNameFromCtx(attempt) == message.HandlerNameFromCtx(ctx)
@@ -83,7 +83,8 @@ func (c *attemptContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// resetNumber begins an attempt. number is 0 if it must be read from the store.
+// resetNumber begins an attempt, and replaces the cached number. number is 0 if loadNumber must read it from the store.
+// resetNumber also sets usesRetryQueue, from which loadNumber learns under which IDs to look.
 func (c *attemptContext) resetNumber(number int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,8 +136,9 @@ func (c *attemptContext) loadNumber(ctx context.Context) (int, error) {
 	// The empty callback only tests for a joined transaction, in which AfterCommit fails.
 	joined := errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined)
 	if joined {
-		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
-		// snapshot can predate the failures. This process therefore also remembers the counts that it has written.
+		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose snapshot can predate
+		// the failures. unackedAttempts has the counts that this process has written, even if the query cannot see
+		// them.
 		failures = max(failures, e.unackedAttempts.get(r.Key))
 	}
 

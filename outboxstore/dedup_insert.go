@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// This file contains the steps of Append, in the order in which they run. Append inserts all
-// envelopes first. The insert skips duplicates, so Append then reads the rows that caused those.
+// This file contains the steps of Append, in the order in which they run. Append inserts all envelopes first. The
+// insert skips duplicates, so Append then reads the stored rows that those envelopes duplicate.
 
 // appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
 //
@@ -62,8 +62,7 @@ slots:
 	return b
 }
 
-// firstSlotWith returns the slot of the first envelope that has the key id. A batch of one envelope has no map to look
-// in.
+// firstSlotWith returns the slot of the first envelope that has key. A batch of one envelope has no map to look in.
 func (b *appendBatch) firstSlotWith(key dedupKey) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
 		return 0, slices.Contains(b.dedupKeys(0), key)
@@ -87,8 +86,8 @@ func (b *appendBatch) dedupKeys(i int) []dedupKey {
 //
 // On databases with concurrent writers, rows are inserted in the order of their deduplication keys. Two transactions
 // that inserted the same messages in opposite orders would deadlock. Sequence numbers must still follow the caller's
-// order, because they decide the order of publishing. One statement ensures that for its own rows, from each row's N.
-// If the rows need several statements, insert reserves all the numbers first.
+// order, because they decide the order of publishing. A single statement numbers its rows in the order of their field
+// N. If the rows need several statements, insert reserves all the numbers first.
 func (d *sqlDedup) insert(ctx context.Context, b *appendBatch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
 	if err != nil {
@@ -201,9 +200,8 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 		return err
 	}
 
-	// A message that is added to the durable inbox also needs a deduplication record in
-	// inbox_messages. If the database cannot write both tables in one statement, a separate statement inserts those
-	// records first.
+	// A message in an inbox queue also needs a row in inbox_messages. If the database cannot write both tables in one
+	// statement, insertInboxRows inserts those rows first. Otherwise it names no statement, and Run does nothing.
 	if err := d.db.Run(ctx, d.sql.insertInboxRows, args...); err != nil {
 		return err
 	}
@@ -230,8 +228,9 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 
 func formatLockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
-// recordInserted records the results and due times of newly inserted rows. inserted is a JSON array of [seq, topic,
-// id, due] arrays. The statement does not return slots, so each row is matched to its envelope by topic and ID.
+// recordInserted records the results and due times of newly inserted rows. inserted is a JSON array of [seq, topic, id,
+// due] arrays. The statement does not return slots, so each row is matched to its envelope by topic and ID. For an
+// inbox queue, the returned topic is empty, like the scope of the envelope's key.
 func (b *appendBatch) recordInserted(inserted string) error {
 	var rows []insertedRow
 	if err := json.Unmarshal([]byte(inserted), &rows); err != nil {
@@ -251,7 +250,7 @@ func (b *appendBatch) recordInserted(inserted string) error {
 	return nil
 }
 
-// withoutResult returns those of the given envelope indexes that have no result yet.
+// withoutResult returns those of slots that have no result yet.
 func (b *appendBatch) withoutResult(slots []int) []int {
 	var unresolved []int
 	for _, i := range slots {
@@ -288,6 +287,7 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 			return nil, err
 		}
 
+		// For each entry of list that matches a stored message, "find" returns the entry's N and that message.
 		err = d.db.Each(ctx, "find", d.table.withQueueName(list), func(scan sqlrun.Scan) error {
 			var i int
 			var r messageColumns
@@ -328,8 +328,8 @@ func (b *appendBatch) resolveRepeats() {
 	for i, first := range b.repeatOf {
 		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)
 
-		// If that row was canceled or erased, the same holds for the repeat. Only the in-memory outbox knows that at
-		// this point. The SQL store reads the marks afterward, for all duplicates.
+		// If that row was canceled or erased, the same holds for the repeat. Only the in-memory outbox has set mark at
+		// this point. The SQL store reads its _marks table afterward, for all duplicates.
 		b.results[i].applyMark(b.results[first].mark)
 	}
 }

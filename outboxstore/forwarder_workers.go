@@ -38,11 +38,12 @@ func (r *forwarderRun) enqueue(ctx context.Context, rows []*leasedRow) (allWorke
 		select {
 		case r.queue <- entry:
 		case <-ctx.Done():
-			// The send can block. While all workers are stuck, the leases of queued rows can expire. The forwarder then
-			// claims more rows, but the old entries still occupy the channel.
+			// The send can block, so the shutdown must be able to end it. The channel normally has room for every
+			// claim. But while all workers are stuck, the leases of queued rows can expire. The forwarder then claims
+			// more rows, although the old entries still occupy the channel.
 			//
-			// The entry stays counted in r.queuedEntries, so endEntry will not resolve the undecided failures. Run
-			// resolves them at the end of the shutdown.
+			// The entry stays counted in r.queuedEntries, so endEntry will not resolve the rows that failed with an
+			// unclassified error. Run resolves them at the end of the shutdown.
 			r.releaseQueued(entry.rows)
 		}
 	}
@@ -119,8 +120,8 @@ func (r *forwarderRun) publishLane(publishCtx context.Context, lane []*leasedRow
 	}
 }
 
-// beginEntry records that a worker has taken a list of rows from the queue. The worker must call
-// [forwarderRun.endEntry] when it is done with them.
+// beginEntry records that a worker has taken an entry from the queue. The worker must call [forwarderRun.endEntry] when
+// it is done with the entry.
 func (r *forwarderRun) beginEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

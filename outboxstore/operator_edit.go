@@ -76,16 +76,16 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit
 		return 0, nil
 	}
 
-	// Trailing whitespace in the metadata, the suffix, records whether a payload without bytes is nil or empty. Apply
-	// writes new metadata without a suffix. The suffixed text is therefore computed now, while the old suffix can still
-	// be read, and written in a second update after Apply.
+	// Trailing whitespace in the metadata, the suffix, records whether a payload without bytes is nil or empty.
+	// statements.Apply, below, writes new metadata without a suffix. The suffixed text is therefore computed now, while
+	// the old suffix can still be read, and written in a second update after Apply.
 	suffixed, err := o.suffixedMetadata(ctx, seq, change)
 	if err != nil {
 		return 0, err
 	}
 
-	// Keep inserts the original as a published row, under a numbered variant of its topic. Edit replaces the payload,
-	// the metadata or both.
+	// SaveOriginal inserts the original as a published row, under a numbered variant of its topic. Edit replaces the
+	// payload, the metadata or both.
 	statements := storage.EditStatements{
 		SaveOriginal: "keep_as_was_staged",
 		Edit:         "edit_staged",
@@ -117,6 +117,7 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, change Ed
 		return "", nil
 	}
 
+	// The statement "list" reads a page of rows. This filter makes the page start at seq, and hold one row.
 	var r messageColumns
 	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
 	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {

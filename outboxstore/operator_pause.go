@@ -75,7 +75,6 @@ func validatePauseName(storeErr error, topic string) error {
 	}
 
 	// A forwarder obeys a pause by excluding the name in its topic filter, so the name must be valid in such a filter.
-	// Fault describes what is wrong with the filter, or returns "".
 	if problem := storage.ExceptTopics(topic).Problem(); problem != "" {
 		return errors.New("outboxstore: the pause " + problem)
 	}

@@ -77,8 +77,8 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 
 // release ends the leases, and rewinds the cursors so that the next claim finds the rows again.
 func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases []Release) (int, error) {
-	// The inbox removes from the list the messages whose retry it has stored itself, which can leave it empty. Return
-	// early, because the rewind below would be needless.
+	// The list can be empty, because the inbox removes the messages whose retry it has stored itself. The rewind below
+	// would then be needless.
 	if len(releases) == 0 {
 		return 0, nil
 	}
@@ -96,7 +96,7 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 	n, err := q.updateLeasedRows(ctx, opts, leaseChange{op: "release", statement: "release"}, list)
 
 	// Released rows may be due before the position at which claims resume. The forwarder passes their lowest due time
-	// and sequence number in opts, and without those the next claim searches all rows. Rewind after an error too,
+	// and sequence number in opts. If a caller omits them, the next claim searches all rows. Rewind after an error too,
 	// because a failed release may have committed.
 	q.cursors.RewindForRelease(opts.Filter, opts.FirstDue, opts.FirstSeq)
 
@@ -105,8 +105,8 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 
 // attemptsToUndo returns the number that a release subtracts from a row's attempts.
 //
-// Every claim counts an attempt, and [Store.Cancel] accepts only a row without attempts. The forwarder sets Unclaim for
-// rows that it never passed to the publisher, so that those messages can still be canceled.
+// Every claim counts an attempt, and [Store.Cancel] accepts only a row without attempts. The forwarder sets UndoAttempt
+// for rows that it never passed to the publisher, so that those messages can still be canceled.
 func attemptsToUndo(opts storage.Options) int {
 	if opts.UndoAttempt {
 		return 1
@@ -139,8 +139,8 @@ func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lea
 type leaseChange struct {
 	op        string // see [LeaseLostError.Op]
 	statement string
-	// after, if not nil, runs after the statement, in its transaction. It gets the requested leases, and the sequence
-	// numbers of the rows that changed. Reject uses it to record the errors.
+	// afterUpdate, if not nil, runs after the statement, in its transaction. It gets the requested leases, and the
+	// sequence numbers of the rows that changed. Reject uses it to record the errors.
 	afterUpdate func(ctx context.Context, list []wireLease, changed []int64) error
 }
 

@@ -103,7 +103,7 @@ func wireRejections(rejections []Rejection) []wireLease {
 // recordInOptionalTables runs in the transaction of the reject statement. list holds all requested rejections, and
 // rejected the sequence numbers of those whose lease was still valid. For those rows, it updates the count of
 // unclassified errors, and adds the error to the history that [Store.Attempts] returns. It does nothing in an inbox
-// queue.
+// queue, where r.history is nil.
 func (r *sqlRetries) recordInOptionalTables(ctx context.Context, list []wireLease, rejected []int64) error {
 	if r.history == nil || len(rejected) == 0 {
 		return nil
@@ -126,8 +126,8 @@ func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.
 		return nil, err
 	}
 
-	// The history also serves the inbox, where the name is a consumer. "topic" is the word for the name in validation
-	// errors.
+	// The history serves both boxes, so it takes the word, "topic" or "consumer", by which its validation errors refer
+	// to the next argument.
 	attempts, err := s.retries.history.Attempts(ctx, "topic", topic, messageID)
 	return attempts, wrap("read attempts", err)
 }

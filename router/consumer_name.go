@@ -34,8 +34,8 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 // After a failed startup, the previous release keeps writing rows under "handler". A new name is
 // therefore recorded only when the last handler has subscribed, and its handler waits until then.
 //
-// h has just subscribed. If its name is new and startup has not ended (r.warningPolicy.Started is false), the name is
-// left to recordDeferredNames.
+// h has just subscribed. If its name is new and startup has not ended, the name is left to recordDeferredNames, and
+// h.nameDeferred makes the handler wait in awaitSubscriptionsAndRescues.
 func (r *Router) recordOrDeferName(ctx context.Context, h *handler) error {
 	if r.store.renames == nil || r.cfg.Service == "" {
 		return nil
@@ -80,8 +80,8 @@ func (r *Router) recordDeferredNames(ctx context.Context) error {
 }
 
 // warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's name without the service prefix.
-// Those rows count as duplicates, so messages are lost if another service wrote them. The check must not record the
-// rename, because its warning can still fail the startup; see recordOrDeferName.
+// Messages with such a row count as duplicates, so they are lost if another service wrote the rows. The check must not
+// record the rename, because its warning can still fail the startup; see recordOrDeferName.
 //
 // It returns an error only if the query fails, and Config.Strict would reject the warning.
 func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
@@ -106,7 +106,8 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	hasRows, err := r.hasFormerRows(ctx, p.consumer, p.formerName)
 	fields := watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
 
-	// Earlier releases start a throttled handler under Config.Strict too, so nothing here may fail it.
+	// Earlier releases start a throttled handler under Config.Strict too. Its startup must keep succeeding, so the
+	// warning is only advisory, and err is dropped.
 	if h.formerLookup.isThrottled {
 		if hasRows {
 			logline.Advisory(logUnprefixedRows).Log(h.startupLogger(), fields)
@@ -135,16 +136,16 @@ func (r *Router) hasFormerRows(ctx context.Context, consumer, former string) (bo
 	return slices.Contains(found, true), err
 }
 
-// hasNewName reports whether the handler's consumer has a former name, and may not have run under
-// its current name before.
+// hasNewName reports whether the recording of the consumer's name must wait for the end of startup: the consumer has a
+// former name, and may not have run under its current name before.
 func (h *handler) hasNewName(ctx context.Context) bool {
 	p := &h.plan
 	if p.formerName == "" || p.deliversOtherConsumer() {
 		return false
 	}
 
-	// An in-process subscriber cannot wait for startup. Without an inbox, nothing else would record
-	// its name before the first message.
+	// The handler of an in-process subscriber does not wait for the end of startup, so it could run before a deferred
+	// name is recorded. With an inbox, its first lookup records the name. Without one, the name must not be deferred.
 	if p.transport.InProcess && !p.hasInbox {
 		return false
 	}
@@ -203,8 +204,9 @@ type formerNameLookup struct {
 func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
 
-	// An inbox subscriber delivers the messages of another consumer. Look under that consumer's former name. If it
-	// has none, key.Consumer becomes empty, and Validate fails.
+	// An inbox subscriber can deliver the messages of another consumer. If a handler had chosen that consumer's name
+	// explicitly, its former name would be "service/name", so look there. Without Config.Service there is no former
+	// name: key.Consumer becomes empty, and Validate fails.
 	if key.Consumer != f.consumer {
 		_, key.Consumer = rowformat.ResolveConsumer(r.cfg.naming(key.Consumer, key.Consumer))
 		if key.Validate() != nil {

@@ -224,8 +224,8 @@ func (t *tableResolver) querySchemas(ctx context.Context, conn Conn) (schemas ma
 			return err
 		}
 
-		// Skip names with quotes or backslashes, because the name is inserted into quoted
-		// identifiers and string literals.
+		// The schema is inserted into quoted identifiers and string literals without escaping. If it has a quote or a
+		// backslash, the table therefore stays unqualified.
 		if !strings.ContainsAny(schema, `"'\`) {
 			schemas[quoted(table)] = quoted(schema)
 		}
@@ -261,7 +261,7 @@ func (t *tableResolver) storeForTransportTx(native any, location *tableLocation)
 
 	t.byTransportTx[key] = location
 
-	// The transport does not report the end of its transaction, so the entry lasts until that is garbage collected.
+	// The transport does not report the end of its transaction, so the entry lasts until tx is garbage collected.
 	runtime.AddCleanup(tx, func(key weak.Pointer[byte]) {
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 // [Ambient] and the stores, because goroutines would otherwise use it concurrently. Only the transactions on a pool
 // with an ambient database have one.
 
-// hasAmbient reports whether an ambient database was created for the pool, other than for a dry run. The flag is on the
-// gate, because all units of work on the pool share that.
+// hasAmbient reports whether an ambient database was created for the pool, other than for a dry run. The flag is on
+// w.gate, which all units of work on the pool share.
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
 // realTx returns the real transaction. That is t, unless t is one handler's use of a shared transaction; see [Lend].
@@ -34,7 +34,8 @@ func (t *tx) ensureSession() *ambient.Session {
 	return t.session()
 }
 
-// scope returns the part of t to which a call with ctx belongs. t must have a session.
+// scope returns the session of t together with the savepoint, if any, in which a call with ctx runs. t must have a
+// session.
 func (t *tx) scope(ctx context.Context) ambient.Scope {
 	return ambient.Scope{Session: t.session(), Tx: sessionTx{t}, Savepoint: carriedBy(ctx).savepointOf(t)}
 }

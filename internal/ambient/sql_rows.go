@@ -19,7 +19,7 @@ type yieldingRows struct {
 	scope Scope // where the query ran; it is told of read errors
 
 	// Only ScanColumn, which exists since Go 1.27, needs these fields. current is the row that it scans.
-	origin  *sql.Rows      // source, even after it is closed
+	origin  *sql.Rows      // the same rows as the field source, but not cleared when they are closed
 	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
 
 	// mu guards the fields below, because Yield can be called by another goroutine than the one that reads the rows.
@@ -104,7 +104,8 @@ func (r *yieldingRows) Yield(context.Context) error {
 	for r.source != nil {
 		last := len(r.sets) - 1
 
-		// The column types are unavailable once source has moved on.
+		// The column types are unavailable once source has moved on. After an error they stay nil, and columnType
+		// returns an empty type.
 		if r.sets[last].types == nil {
 			r.sets[last].types, _ = r.source.ColumnTypes()
 		}
@@ -182,8 +183,8 @@ func (r *yieldingRows) Close() error {
 	source := r.source
 	r.source = nil
 
-	// The caller stopped before the last row. In a dry run (uow.DryRun), Abandon logs a warning if the query was
-	// canceled, because that would fail a unit of work and source.Close does not report it.
+	// The caller stopped before the last row. In a dry run (uow.DryRun), RowsClosedEarly logs a warning if the query
+	// was canceled. The cancellation would fail a real unit of work, but source.Close does not report it.
 	if source != nil {
 		r.scope.Observer.RowsClosedEarly()
 		return r.scope.RecordError(source.Close())

@@ -30,8 +30,8 @@ func newSeedSelector(client *kgo.Client, timeout time.Duration) *seedSelector {
 	}
 }
 
-// awaitSelection returns when a seed is selected or ctx is canceled. A single seed needs no selection. The first call
-// starts the search in a goroutine, so that canceling one caller does not end the search for the others.
+// awaitSelection returns when the search for a seed has ended or ctx is canceled. A single seed needs no selection. The
+// first call starts the search in a goroutine, so that canceling one caller does not end the search for the others.
 func (c *seedSelector) awaitSelection(ctx context.Context) {
 	if len(c.allSeeds) == 1 || isClosed(c.selectionDone) {
 		return
@@ -69,6 +69,7 @@ func (c *seedSelector) selectFastest() {
 // could undo its effect.
 func (c *seedSelector) restoreAllSeeds() {
 	if isClosed(c.selectionDone) {
+		// The error can be dropped, because the client has accepted these addresses before.
 		c.restoreOnce.Do(func() { _ = c.client.UpdateSeedBrokers(c.allSeeds...) })
 	}
 }

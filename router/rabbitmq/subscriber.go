@@ -85,8 +85,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 }
 
 // subscribe implements Subscribe for the given in-flight limit. It logs the warnings about the setup, starts the first
-// AMQP consumer, and leaves the subscription to a goroutine. Close waits for that goroutine through s.operations,
-// which registerOperation has incremented.
+// AMQP consumer, and hands the subscription over to a goroutine. Close waits for that goroutine through s.operations.
 func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) (<-chan *message.Message, error) {
 	if !s.registerOperation() {
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
@@ -94,8 +93,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 
 	q := s.newSubscription(ctx, topic, inFlight)
 
-	// Clean up unless a goroutine takes the subscription over. This is deferred, because a function
-	// in the configuration may panic.
+	// The cleanup is deferred, because a function in the configuration may panic.
 	handedOver := false
 	defer func() {
 		if !handedOver {
@@ -233,6 +231,7 @@ func (*Subscriber) Redelivered(msg *message.Message) bool { return Redelivered(m
 // With an InFlight of 1, the delay also holds up later messages. Before RabbitMQ 4.3, these
 // requeues count as deliveries, and reach a limit of 20 after about an hour.
 func (*Subscriber) GiveBack(msg *message.Message) {
+	// The subscription reads this flag when it receives the nack. A message from another subscriber can lack the flag.
 	if requeue := delivery.BrokerInfoIn(msg.Context()).RequeueRequested; requeue != nil {
 		requeue.Store(true)
 	}

@@ -50,8 +50,8 @@ func (c *conn) retireAfterFailover(number uint64, err error) {
 		c.retired = true // the cause may be specific to this session
 	case leftCluster(number) || dialect.ReadOnlyServer(err):
 		// Several connections to the former server can fail one after another. The first failure advances the
-		// generation, and the pool opens new connections. The later failures still have the old generation, so the
-		// swap does nothing, and the new connections stay in service.
+		// generation, and the pool opens new connections. The connections that fail later still have the old
+		// generation, so their swap does nothing, and the new connections stay in service.
 		c.connector.generation.CompareAndSwap(c.generation, c.generation+1)
 	}
 }

@@ -39,8 +39,8 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 
 var _ uow.Joiner = Joiner
 
-// txKey is watermill-sql's private context key. watermill-sql exports no way to set it, so ContextKeyOf calls TxFromContext
-// with a context that records which key is read.
+// txKey is the private context key under which watermill-sql stores its transaction. watermill-sql exports only the
+// accessor, so ContextKeyOf calls TxFromContext with a context that records which key is read.
 var txKey = delivery.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 // withOwnTx makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not

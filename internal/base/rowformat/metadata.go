@@ -45,9 +45,10 @@ func WithBytes(edited, original map[string]string) map[string]string {
 
 // fitText converts text to valid UTF-8 without NUL bytes and truncates it to at most limit bytes.
 func fitText(text string, limit int) string {
-	// Make room for the mark only if the text is too long, so that a text of exactly limit bytes stays whole.
+	// inbox.Clean appends an ellipsis to a truncated text. Make room for it only if the text is too long, so that a
+	// text of exactly limit bytes stays whole.
 	if len(text) > limit {
-		limit -= len("…") // inbox.Clean appends this mark to a truncated text
+		limit -= len("…")
 	}
 	return inbox.Clean(text, limit)
 }

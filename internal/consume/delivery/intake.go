@@ -23,13 +23,15 @@ type IntakeOptions struct {
 	Intake rowformat.Intake
 	// KafkaValues holds the encoded context values of watermill-kafka, which are stored in that header too.
 	KafkaValues string
-	// DeadHookMayHaveRun is set if the message's dead hook may already have committed under the intake's consumer name. The
-	// store then looks that up and notes it in the header, so that the hook does not run again for the target.
+	// DeadHookMayHaveRun is set if the message's dead hook may already have committed under the intake's consumer name.
+	// The store then checks whether it has, and notes the result in the header, so that the hook does not run again for
+	// the target.
 	DeadHookMayHaveRun bool
-	// AckIfStoredUnchanged is set if an unchanged redelivery must not replace the target's dead message; see [Pipeline.AckIfStoredUnchanged].
+	// AckIfStoredUnchanged is set if an unchanged redelivery must not replace the target's dead message; see
+	// [Pipeline.AckIfStoredUnchanged].
 	AckIfStoredUnchanged bool
-	// IntakeRowIsProcessed is set if the transaction has marked the intake's inbox row as processed. If the target skips the
-	// message as a duplicate, the store then deletes that row, because no stored message refers to it.
+	// IntakeRowIsProcessed is set if the transaction has marked the intake's inbox row as processed. If the target
+	// skips the message as a duplicate, the store then deletes that row, because no stored message refers to it.
 	IntakeRowIsProcessed bool
 	// Reuse, if set, is told if the message supersedes a dead message that has its ID and another payload.
 	Reuse ReuseReporter
@@ -59,11 +61,11 @@ type WriteCount struct {
 // intakeMessages lists the messages that a delivery has passed to intakes.
 type intakeMessages struct {
 	firstTarget string
-	idsByTarget map[string][]string // by target
+	idsByTarget map[string][]string // message IDs, in the order of their first call
 }
 
-// RecordIntakeMessage records that an intake stores the message with the given ID for target. One delivery can store several
-// messages. If an immediate retry repeats a call, it gets the same results. d may be nil.
+// RecordIntakeMessage records that an intake stores the message with the given ID for target. One delivery can store
+// several messages. If an immediate retry repeats a call, it gets the same results. d may be nil.
 //
 // earlier is the number of other messages that the delivery has stored for that target before this one. The intake
 // includes it in the idempotency key, so that those messages are not duplicates of each other.
@@ -94,8 +96,8 @@ func (d *Delivery) RecordIntakeMessage(target, id string) (earlier int, sibling 
 	return earlier, sibling
 }
 
-// ErrLastAttemptUnfinished asks an intake to retry later, because the target is still finishing an earlier copy of the message. For
-// example:
+// ErrLastAttemptUnfinished asks an intake to retry later, because the target is still finishing an earlier copy of the
+// message. For example:
 //
 //   - The target's copy fails its last attempt, and [IntakeClaim.Return] publishes it to a broker.
 //   - The broker delivers it to the intake before the target has recorded that copy as dead.
@@ -111,9 +113,9 @@ type IntakeClaim interface {
 
 // A CollisionError reports that the target of an intake has a different message with the same ID or idempotency key.
 type CollisionError struct {
-	Target, Original string
-	Intake           string // of the original, or ""
-	Kind             error  // outboxstore.ErrConflict, whose text names the outbox
+	Target, Original string // the throttled consumer, and the ID of the message that it already has
+	Intake           string // the intake that stored that message, or ""
+	Kind             error  // outboxstore.ErrConflict, for errors.Is; Error omits its text, which names the outbox
 }
 
 func (e CollisionError) Error() string {

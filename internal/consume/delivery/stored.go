@@ -22,7 +22,8 @@ type Stored struct {
 	Claim inbox.Claim
 	// IsRetry is set if the row is in the retry queue, or the inbox has delivered it before.
 	IsRetry bool
-	// TimedOut reports whether the delivery has exceeded its Deadline after having nearly all of its time; see Waited.
+	// TimedOut reports whether the delivery has exceeded its Deadline after having nearly all of its time; see
+	// InFlightWait.
 	TimedOut func() bool
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. Its first
 	// call can query the database. If a middleware swallows the error of such a message, the row is deleted, because an
@@ -33,20 +34,22 @@ type Stored struct {
 	// ExpiredLeases is how often the message's lease has expired during a delivery, which suggests that the message
 	// crashes the process. To save a query, the subscriber can leave it 0 for a count below [MinExpiredLeases].
 	ExpiredLeases int
-	// MustDelete is set if the message must be deleted without being processed: it has only waited and a middleware has
-	// swallowed its error, or it is the copy of another row.
+	// MustDelete makes the inbox subscriber delete the row, although the message was not processed. It is set if the
+	// row is the copy of another row, or if a middleware has swallowed the error of a message that only waited.
 	MustDelete atomic.Bool
-	// Start, if set, records in the store that the handler starts, and must be called before it runs. Until then,
+	// RecordStart, if set, records in the store that the handler starts, and must be called before it runs. Until then,
 	// Cancel and Reschedule can end the lease. After an error, the delivery must be nacked.
 	RecordStart func() error
-	// InFlightWait is how long the delivery has waited for the handler's in-flight limit, as a time.Duration. After a long
-	// wait, TimedOut returns false, so that the timeout does not count against the handler.
+	// InFlightWait is how long the delivery has waited for the handler's in-flight limit, as a time.Duration. After a
+	// long wait, TimedOut returns false, so that the timeout does not count against the handler.
 	InFlightWait atomic.Int64
 	// Deadline is when the subscriber cancels the delivery, or zero if the delivery has no time limit.
 	Deadline time.Time
-	// DecodeErr is set if the row holds a message that the broker's marshaler still cannot decode.
+	// DecodeErr is set if the row holds a message that the broker's marshaler still cannot decode. The router returns
+	// it as a permanent error instead of running the handler.
 	DecodeErr error
-	// DecodedPayload is the payload of a message that the row holds undecoded, once the marshaler has decoded it.
+	// DecodedPayload is the payload of a message that the row holds undecoded, once the marshaler has decoded it. The
+	// check for a reused message ID compares it instead of the row's payload.
 	DecodedPayload []byte
 }
 

@@ -40,8 +40,8 @@ func isInterruption(err error) bool {
 }
 
 // recordRunError records the error of a run, and returns it as the application's middlewares receive it. It first makes
-// the error transient if a cancellation of the delivery explains it. It marks every transient error with [MarkAsLibraryError], so
-// that the error still does not count when the middlewares return it.
+// the error transient if a cancellation of the delivery explains it. It marks every transient error with
+// [MarkAsLibraryError], so that the error still does not count when the middlewares return it.
 func recordRunError(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
 	case inbox.Transient(err): // a stage has already decided that the error does not count
@@ -50,7 +50,7 @@ func recordRunError(ctx context.Context, d *delivery.Delivery, err error) error 
 		// does count, because a handler that is always too slow must run out of attempts.
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 	case IsBareCancel(err):
-		// The delivery was not interrupted, so this error must not be taken for a shutdown.
+		// The delivery was not interrupted, but the outer stages would take a bare context.Canceled for a shutdown.
 		err = CountAsAttempt(err)
 	}
 

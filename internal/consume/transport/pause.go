@@ -15,15 +15,15 @@ const PauseHoldLimit = 10 * time.Minute
 // Suspension tells a subscription when to stop consuming, so that the backlog of a paused consumer
 // stays in the broker.
 type Suspension struct {
-	// RetainsBacklog is set if the broker keeps the backlog while nothing consumes it. Otherwise the messages could expire or be
-	// dropped there, so the subscription is never suspended.
+	// RetainsBacklog is set if the broker retains the backlog while nothing consumes it. Otherwise the messages could
+	// expire or be dropped there, so the subscription is never suspended.
 	RetainsBacklog bool
 	// Requeue nacks a message so that the broker redelivers it instead of dead-lettering it. The pause stages call it
 	// for a message that they can hold no longer.
 	Requeue func(*message.Message)
 
 	routerPaused func() bool                 // reports whether the handler's consumer is paused; nil without package router
-	chainPaused  atomic.Pointer[func() bool] // the argument of While, until it returns false
+	chainPaused  atomic.Pointer[func() bool] // the argument of SuspendWhile, until it returns false
 }
 
 type suspensionKey struct{}
@@ -43,13 +43,13 @@ func SuspensionIn(ctx context.Context) *Suspension {
 	return s
 }
 
-// SuspendWhile makes Active report true until paused returns false, provided that s is Safe. It does not block, and replaces
-// the function of an earlier call. middleware.Chain calls it when it finds a paused message, because it has no router
-// that could report the pause.
+// SuspendWhile makes Active report true until paused returns false, provided that s.RetainsBacklog is set. It does not
+// block, and replaces the function of an earlier call. middleware.Chain calls it when it finds a paused message,
+// because it has no router that could report the pause.
 func (s *Suspension) SuspendWhile(paused func() bool) { s.chainPaused.Store(&paused) }
 
-// Active reports whether the subscription should stop consuming. It also forgets the function from While once that
-// function returns false.
+// Active reports whether the subscription should stop consuming. It also forgets the function from SuspendWhile once
+// that function returns false.
 func (s *Suspension) Active() bool {
 	if !s.RetainsBacklog {
 		return false
@@ -59,7 +59,7 @@ func (s *Suspension) Active() bool {
 		if (*paused)() {
 			return true
 		}
-		s.chainPaused.CompareAndSwap(paused, nil) // keeps a function that While has stored in the meantime
+		s.chainPaused.CompareAndSwap(paused, nil) // keeps a function that SuspendWhile has stored in the meantime
 	}
 
 	return s.routerPaused != nil && s.routerPaused()

@@ -29,11 +29,11 @@ func NewTable(work *uow.UnitOfWork, box optional.Box) *Table {
 func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	p = cleanPause(p)
 
-	// If the database's encoding cannot represent the operator's name or the reason, the write is repeated with a text
-	// function that escapes them. The paused name is never escaped, because it must match its consumer or topic.
+	// If the database's encoding cannot represent the operator's name or the reason, the write is repeated with both
+	// escaped. The paused name is never escaped, because it must match its consumer or topic.
 	err = storage.RetryEscaped(func(escape func(string) string) error {
 		return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			// The statement returns a row only if the pause is new.
+			// The statement returns a row only if the pause is new. The row's value is not needed.
 			args := []any{t.box, p.Name, escape(p.By), escape(p.Reason)}
 			changed, err = tx.Row(ctx, "pause", args, new(string))
 			if err != nil {

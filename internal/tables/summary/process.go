@@ -79,7 +79,7 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 		}
 
 		// The first heartbeat of a forwarder is the latest. If it has expired, the loop has already passed all live
-		// heartbeats, because those are newer. hasLiveRouterWithoutReport then covers every live router.
+		// heartbeats, because those are newer. hasLiveRouterWithoutReport is then final.
 		if !seen {
 			seen = true
 			p.Age = h.Age
