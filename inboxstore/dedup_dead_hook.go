@@ -33,11 +33,11 @@ func (s *sqlDedup) lockUnusedKey(ctx context.Context, key inbox.Key) error {
 // that committed under the consumer's former name counts as a duplicate.
 func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-		hooked, err := s.hookCommittedUnderFormerName(ctx, consumer, key)
+		committedFormerly, err := s.hookCommittedUnderFormerName(ctx, consumer, key)
 		if err != nil {
 			return inbox.Duplicate, err
 		}
-		if hooked {
+		if committedFormerly {
 			return inbox.Duplicate, nil
 		}
 

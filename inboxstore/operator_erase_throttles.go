@@ -50,8 +50,8 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
 	// Both calls of Do share one transaction. No mark is read or written: the statement that sets the lock timeout is
 	// in inbox_cancel.sql, and marks.Do provides that file's statements as cancel.
-	return r.operator.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
-		return r.operator.withLockWait(ctx, cancel, r.operator.dedup.lockWait, func() error {
+	return r.operator.facts.marks.Do(ctx, func(ctx context.Context, lockWaitTx optional.Tx) error {
+		return r.operator.withLockWait(ctx, lockWaitTx, r.operator.dedup.lockWait, func() error {
 			return r.operator.throttleSQL.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 				if _, err := tx.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {
 					return err

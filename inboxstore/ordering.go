@@ -122,7 +122,9 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	// The head may have finished while the new message was being stored. Its wakeup then came before the new row was
 	// visible, and that row would wait for the next poll. So wake the subscribers if the head has changed or cannot
 	// be read. With Force, there may be no earlier message whose end would wake them.
-	if now, known := s.peekHead(ctx, p); !known || now != head || queueing.AlwaysStore {
+	currentHead, known := s.peekHead(ctx, p)
+	headMayHaveChanged := !known || currentHead != head
+	if headMayHaveChanged || queueing.AlwaysStore {
 		s.listeners.wakeUnblocked(p.Key.Consumer)
 	}
 
@@ -307,9 +309,9 @@ func (s *sqlOrdering) findLane(
 	details delivery.Details,
 ) (lane delivery.Lane, err error) {
 	if details.RecordKeys.Record != "" && s.hasRecordKeys {
-		own := p.OrderingKey
+		originalKey := p.OrderingKey
 		lane.FirstMessageID, err = s.findRecordLane(ctx, p, details.RecordKeys)
-		lane.UsesSharedKey = p.OrderingKey != own && own == details.RecordKeys.Record
+		lane.UsesSharedKey = p.OrderingKey != originalKey && originalKey == details.RecordKeys.Record
 		return lane, err
 	}
 

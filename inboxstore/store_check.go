@@ -57,9 +57,10 @@ func (s *Store) Check(ctx context.Context) error {
 			backend.Of(s.work).Spell("open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"))
 	}
 
+	const maxShownBytes = 32
 	knownLevels := []string{"read uncommitted", "read committed", "repeatable read", "serializable"}
 	if !slices.Contains(knownLevels, level) {
-		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
+		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, maxShownBytes))
 	}
 
 	return nil

@@ -49,10 +49,10 @@ type joinable struct {
 func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	// There are two cancellations. stop, below, ends the new deliveries. end cancels the wrapped subscription, and with
 	// it the context of a running handler.
-	inner, end := context.WithCancel(context.WithoutCancel(ctx))
+	inner, cancelInner := context.WithCancel(context.WithoutCancel(ctx))
 	in, err := j.Subscriber.Subscribe(inner, topic)
 	if err != nil {
-		end()
+		cancelInner()
 		return nil, err
 	}
 
@@ -74,10 +74,10 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 		// Close the out channel last. The router treats a closed channel as the end of the handler,
 		// and the process could then exit before the subscriber has committed.
 		defer close(out)
-		defer end()
+		defer cancelInner()
 
-		if idle := j.forward(ctx, in, out); !idle {
-			end() // cancels the handler that has exceeded the timeout, so that its writes are rolled back
+		if handlerFinished := j.forward(ctx, in, out); !handlerFinished {
+			cancelInner() // cancels the handler that has exceeded the timeout, so that its writes are rolled back
 		}
 
 		if last := j.unregister(); last {
@@ -86,7 +86,7 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 			// Other subscriptions still use the subscriber, so it stays open, and only this subscription is canceled.
 			// An immediate cancellation could roll back the last ack, and the wrapper cannot observe that commit. It
 			// therefore allows a quarter of the timeout for it.
-			timer := time.AfterFunc(j.timeout/4, end)
+			timer := time.AfterFunc(j.timeout/4, cancelInner)
 			defer timer.Stop()
 		}
 
@@ -109,7 +109,7 @@ func (j *joinable) unregister() (last bool) {
 // forward forwards messages from in to out until ctx is canceled or in is closed. It waits for each
 // message's ack or nack before it forwards the next. It returns false if a handler is still running
 // j.timeout after ctx was canceled.
-func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
+func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (handlerFinished bool) {
 	for ctx.Err() == nil {
 		var msg *message.Message
 		select {
@@ -135,9 +135,9 @@ func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out 
 		if !awaitAckOrNack(delivered, msg, ctx.Done()) {
 			// The shutdown has begun while the handler is running, so the handler gets j.timeout to finish. Under
 			// package router, InterruptIn ends that wait earlier if the router itself stops waiting for handlers.
-			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
+			grace, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
 			defer cancel()
-			return awaitAckOrNack(delivered, msg, late.Done())
+			return awaitAckOrNack(delivered, msg, grace.Done())
 		}
 	}
 

@@ -87,6 +87,7 @@ func (d *lateStartGuard) recordRun(id string, queuedAt, began, deadline time.Tim
 // overrun is not remembered for the message.
 func (d *lateStartGuard) recordSharedRun(m *member, began time.Time) {
 	if deadline, hasDeadline := deadlineOf(m.ctx, m.msg); hasDeadline {
-		d.recordRun("", m.queuedAt, began, deadline)
+		const noID = ""
+		d.recordRun(noID, m.queuedAt, began, deadline)
 	}
 }

@@ -21,8 +21,9 @@ type failureStreak int
 // nextBackoff returns the delay to wait after one more failure. It starts at about a second and doubles with each
 // failure. maxPause, which is ForwarderConfig.MaxPause, can lower both its start and its limit.
 func (t *failureStreak) nextBackoff(maxPause time.Duration) time.Duration {
-	high := min(maxDatabaseBackoff, maxPause)
-	return outage.Backoff(min(time.Second, high), high, int(*t))
+	limit := min(maxDatabaseBackoff, maxPause)
+	initial := min(time.Second, limit)
+	return outage.Backoff(initial, limit, int(*t))
 }
 
 // recordFailure counts a failure, and logs line if this failure is among those that [failureStreak] logs. retryDelay is

@@ -43,14 +43,14 @@ func (row *leasedRow) outageRow() outage.Row {
 // lane.
 func (s *forwarderSession) releaseIfDeferred(lane []*leasedRow) bool {
 	topic := lane[0].claimed.Envelope.Topic
-	wasBusy := s.f.breakers.MayDefer(topic) // the breakers are shared between sessions, and do not need s.mu
+	breakerMayDefer := s.f.breakers.MayDefer(topic) // the breakers are shared between sessions, and do not need s.mu
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	// MayDefer and MayDelay are quick checks that rule out a healthy topic, and save reading the clock for each
 	// message. A row that is no longer queued already has an outcome, and must not be released again.
-	healthy := !wasBusy && !s.failureThrottle.MayDelay(topic)
+	healthy := !breakerMayDefer && !s.failureThrottle.MayDelay(topic)
 	if healthy || !lane[0].isQueued() {
 		return false
 	}

@@ -210,24 +210,24 @@ func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (fo
 
 // scanRow reads a row of the list statement: the [messageColumns], followed by seven columns about the row's state.
 func scanRow(scan sqlrun.Scan) (Row, error) {
-	var r messageColumns
+	var columns messageColumns
 	var row Row
 	var state string
 	var owner, lastError *string
 	var until, finished storage.Time
 
-	err := scan(append(r.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
+	err := scan(append(columns.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
 	if err != nil {
 		return row, err
 	}
 
-	row.Seq = r.seq
+	row.Seq = columns.seq
 	row.State = State(state)
 	row.Owner = emptyIfNil(owner)
 	row.LastError = emptyIfNil(lastError)
 	row.LeaseUntil = until.UTC()
 	row.FinishedAt = finished.UTC()
-	row.Envelope, row.Fault = r.envelope()
+	row.Envelope, row.Fault = columns.envelope()
 
 	return row.decodeIfEditOriginal(), nil
 }

@@ -22,10 +22,10 @@ type sqlTable struct {
 	usesSequence bool    // on PostgreSQL; see [sqlTable.staleSequenceError]
 }
 
-// newSQLTable describes the outbox if scope is nil, and otherwise the inbox queue with that name. Only a dialect with a
+// newSQLTable describes the outbox if queueName is nil, and otherwise the inbox queue with that name. Only a dialect with a
 // sequence has the statement "behind", which reports whether the sequence is behind the table's rows.
-func newSQLTable(db *sqlrun.Runner, limits limits, scope *string) sqlTable {
-	return sqlTable{db: db, limits: limits, queueName: scope, usesSequence: db.Has("behind")}
+func newSQLTable(db *sqlrun.Runner, limits limits, queueName *string) sqlTable {
+	return sqlTable{db: db, limits: limits, queueName: queueName, usesSequence: db.Has("behind")}
 }
 
 // validate returns the table's configuration errors. An invalid unit of work is reported alone, because it has no

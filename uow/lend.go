@@ -38,11 +38,11 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	// One struct holds all three values, so that they share an allocation.
 	l := new(struct {
 		ctx  carrierContext
-		part tx
+		lent tx
 		loan Loan
 	})
 
-	l.part = tx{
+	l.lent = tx{
 		work:           sharedTx.work,
 		conn:           sharedTx.conn,
 		storeConn:      sharedTx.storeConn,
@@ -52,8 +52,8 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	}
 
 	// The lent value takes the place of the shared transaction in the context's list.
-	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.part, outer: carriedBy(from).outer}}
-	l.loan = Loan{lentTx: &l.part, rejectionsBefore: ambient.RejectionCount()}
+	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.lent, outer: carriedBy(from).outer}}
+	l.loan = Loan{lentTx: &l.lent, rejectionsBefore: ambient.RejectionCount()}
 
 	return &l.ctx, &l.loan
 }

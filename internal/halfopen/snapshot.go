@@ -21,11 +21,11 @@ type serverCheck struct {
 func (m *Monitor) recentServerCheck() serverCheck {
 	// A watch waits for Interval between its checks. A stored check that is younger than most of an Interval is
 	// therefore not the one that this caller has already seen, and can be reused.
-	oldest := time.Now().Add(-Interval * 4 / 5)
+	reusableAfter := time.Now().Add(-Interval * 4 / 5)
 	m.checkMu.Lock()
 	defer m.checkMu.Unlock()
 
-	if m.latestCheck.began.After(oldest) {
+	if m.latestCheck.began.After(reusableAfter) {
 		return m.latestCheck
 	}
 
@@ -47,12 +47,12 @@ func (m *Monitor) recentServerCheck() serverCheck {
 	return m.latestCheck
 }
 
-// queryServer completes s over a temporary connection, and sends it to result.
-func (m *Monitor) queryServer(ctx context.Context, s serverCheck, result chan<- serverCheck) {
+// queryServer completes check over a temporary connection, and sends it to result.
+func (m *Monitor) queryServer(ctx context.Context, check serverCheck, result chan<- serverCheck) {
 	defer func() {
 		// The application's driver hooks run in this goroutine, and a panic in one must not end the process.
 		_ = recover()
-		result <- s
+		result <- check
 	}()
 
 	err := m.pool.Direct(ctx, func(query Query) error {
@@ -61,15 +61,15 @@ func (m *Monitor) queryServer(ctx context.Context, s serverCheck, result chan<- 
 			return err
 		}
 
-		s.responded = true
-		s.sessions = m.server.List(query)
+		check.responded = true
+		check.sessions = m.server.List(query)
 		return nil
 	})
 
 	// A server that rejects the connection because it has too many has responded too. The sessions of half-open
 	// connections may be what has used up its limit.
-	if !s.responded && health.AtConnectionLimit(err) {
-		s.responded = true
+	if !check.responded && health.AtConnectionLimit(err) {
+		check.responded = true
 	}
 }
 

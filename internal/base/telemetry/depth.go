@@ -64,7 +64,8 @@ const (
 //
 // stop cancels a running query, and waits for it to return.
 func Observe(provider metric.MeterProvider, queue string, query func(context.Context) ([]Depth, error)) (stop func()) {
-	m := newMeter(provider, "")
+	const noLabel = ""
+	m := newMeter(provider, noLabel)
 	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
 		metric.WithDescription("Unfinished and dead messages, by state. Counting is capped, so a value near or above 10,000 is a lower bound."))
 	oldest, _ := m.Float64ObservableGauge(queue+"oldest_age", metric.WithUnit("s"),

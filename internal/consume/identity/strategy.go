@@ -139,7 +139,8 @@ func (p Plain) RedeliveryOf(_ context.Context, known, equal []*Overdue) []*Overd
 	}
 
 	// With a confirmed key or a slow middleware, another run would reveal nothing about the copy.
-	if p.Entered.Details.KeyConfirmed || len(known) > 1 || known[0].MiddlewareTooSlow.Load() {
+	runWouldRevealNothing := p.Entered.Details.KeyConfirmed || known[0].MiddlewareTooSlow.Load()
+	if runWouldRevealNothing || len(known) > 1 {
 		return known
 	}
 

@@ -99,7 +99,8 @@ func (s *Schedule) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		now, done, err := s.sendDueTicks(ctx)
 		if err != nil {
-			wasUnsupported := unsupported && backoff > 0
+			failedLastTime := backoff > 0
+			wasUnsupported := unsupported && failedLastTime
 			unsupported = errors.Is(err, errors.ErrUnsupported)
 
 			// An unusable table is logged once, and other failures at most once a minute.
@@ -107,7 +108,7 @@ func (s *Schedule) Run(ctx context.Context) {
 			case ctx.Err() != nil: // a shutdown is not a failure
 			case unsupported && !wasUnsupported:
 				logUnavailable.Log(s.Logger, err, nil)
-			case !unsupported && (backoff == 0 || time.Since(failureLogged) >= time.Minute):
+			case !unsupported && (!failedLastTime || time.Since(failureLogged) >= time.Minute):
 				failureLogged = time.Now()
 				logFailed.Log(s.Logger, err, nil)
 			}
@@ -169,7 +170,8 @@ func (s *Schedule) sendDueTicks(ctx context.Context) (now, done time.Time, err e
 		// send its recent ticks.
 		until := p.now.Add(-gracePeriod).Truncate(time.Second)
 		if until.After(p.doneUntil) {
-			_, err = s.Store.advance(ctx, p.progressNames, until, until, func(context.Context) error { return nil })
+			appendNothing := func(context.Context) error { return nil }
+			_, err = s.Store.advance(ctx, p.progressNames, until, until, appendNothing)
 		}
 		return databaseTime(), p.doneUntil, err
 	}

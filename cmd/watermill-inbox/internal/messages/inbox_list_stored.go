@@ -288,12 +288,12 @@ func (l storedList) keepCandidates(
 // outdated: after the inbox has stored a message, the broker can deliver it again, and that delivery can be running
 // or have processed it. The result then has that delivery's state, with the row's number and topic.
 func currentFinding(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Finding, error) {
-	l := inbox.Lookup{Consumer: row.Consumer, MessageID: row.MessageID}
-	if l.Validate() != nil {
+	lookup := inbox.Lookup{Consumer: row.Consumer, MessageID: row.MessageID}
+	if lookup.Validate() != nil {
 		return row, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
 
-	found, err := findWithoutReused(ctx, db.Inbox, l)
+	found, err := findWithoutReused(ctx, db.Inbox, lookup)
 	for _, f := range found {
 		// A finding without a number describes a delivery from the broker, whose state replaces that of the stored
 		// row. The original version of an edited message is only a record, which no delivery changes.
