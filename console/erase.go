@@ -268,8 +268,8 @@ func (c *console) eraseInBoxes(ctx context.Context, a Access, e erasureSelection
 	return results
 }
 
-// writeErasurePage renders the step that data names. It sets a write deadline again, after parseErasureOrRespond has
-// removed it.
+// writeErasurePage renders the template "erase", which shows the step in data["Step"]: "form", "confirm" or "done". It
+// sets a write deadline again, after parseErasureOrRespond has removed it.
 func (c *console) writeErasurePage(w http.ResponseWriter, r *http.Request, a Access, status int, data map[string]any) {
 	extendWriteDeadline(w)
 	data["Word"] = eraseConfirmationWord

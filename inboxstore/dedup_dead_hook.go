@@ -29,8 +29,8 @@ func (s *sqlDedup) lockUnusedKey(ctx context.Context, key inbox.Key) error {
 	return s.lockUnhandled(ctx, &record{key: key})
 }
 
-// beginDeadHook returns the function that inserts the inbox row of a consumer's dead hook. A hook
-// that committed under the consumer's former name counts as a duplicate.
+// beginDeadHook returns the function that inserts the inbox row of a consumer's dead hook. A hook that committed under
+// the consumer's former name counts as a duplicate. In that function's key, Consumer is the hook's name.
 func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 		committedFormerly, err := s.hookCommittedUnderFormerName(ctx, consumer, key)
@@ -68,7 +68,7 @@ func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error 
 	if err != nil {
 		return err
 	}
-	if state == "" {
+	if state == "" { // the row does not exist
 		return errors.New("the hook rolled back the transaction; return an error instead")
 	}
 	return nil

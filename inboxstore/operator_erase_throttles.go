@@ -21,6 +21,7 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 		return err
 	}
 
+	// consumers_of_tenant returns the consumers that have a rate row of the tenant, or have served the tenant last.
 	consumers, err := optional.Query(ctx, r.operator.throttleSQL, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
@@ -48,8 +49,8 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 // A claim locks the rows in the same order, which prevents a deadlock. Each consumer has a separate transaction, so
 // that a lock wait blocks no other consumer.
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
-	// Both calls of Do share one transaction. No mark is read or written: the statement that sets the lock timeout is
-	// in inbox_cancel.sql, and marks.Do provides that file's statements as cancel.
+	// Both calls of Do share one transaction. marks.Do is called only because its SQL file, inbox_cancel.sql, has the
+	// statement with which withLockWait sets the lock timeout. No mark is read or written.
 	return r.operator.facts.marks.Do(ctx, func(ctx context.Context, lockWaitTx optional.Tx) error {
 		return r.operator.withLockWait(ctx, lockWaitTx, r.operator.dedup.lockWait, func() error {
 			return r.operator.throttleSQL.Do(ctx, func(ctx context.Context, tx optional.Tx) error {

@@ -78,8 +78,8 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	opts := optionsOf(ctx)
 	queueing := opts.Queueing
 
-	// AckIfStoredUnchanged needs a search for the message's own stored row. Without the shared query, that search would cost
-	// a transaction for every message, so its limited form, OnlyAheadOfOffset, is dropped.
+	// AckIfStoredUnchanged needs a search for the message's own stored row. Without the shared query, that search would
+	// cost a transaction for every message. The option is therefore dropped if OnlyAheadOfOffset limits it.
 	if queueing.OnlyAheadOfOffset && !s.sharesLookups {
 		queueing.AckIfStoredUnchanged = false
 	}
@@ -96,9 +96,9 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 		return false, false, nil
 	}
 
-	// With Check, the caller wants ErrBlocked for a new message that must wait, so that it can identify the message
-	// before it is stored. If another message is the head, that answer needs no transaction. The shortcut is not
-	// taken if a middleware changes IDs, because different messages can then arrive with one ID.
+	// With CheckOnly, the caller wants ErrBlocked for a new message that must wait, so that it can identify the message
+	// before it is stored. If another message is the head, that answer needs no transaction. The shortcut is not taken
+	// if a middleware changes IDs, because different messages can then arrive with one ID.
 	behindOtherMessage := head != "" && head != p.Key.MessageID
 	if queueing.CheckOnly && behindOtherMessage && opts.IDStability != delivery.IDsChanged {
 		return false, false, delivery.ErrBlocked
@@ -120,8 +120,8 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	}
 
 	// The head may have finished while the new message was being stored. Its wakeup then came before the new row was
-	// visible, and that row would wait for the next poll. So wake the subscribers if the head has changed or cannot
-	// be read. With Force, there may be no earlier message whose end would wake them.
+	// visible, and that row would wait for the next poll. So wake the subscribers if the head has changed or cannot be
+	// read. With AlwaysStore, there may be no earlier message whose end would wake them.
 	currentHead, known := s.peekHead(ctx, p)
 	headMayHaveChanged := !known || currentHead != head
 	if headMayHaveChanged || queueing.AlwaysStore {
@@ -140,8 +140,8 @@ func (s *sqlOrdering) storeIfBlocked(
 	queueing delivery.BehindOptions,
 	escape escapeFunc,
 ) (kept, hasCopy bool, err error) {
-	// With AckIfStored or AckIfStoredUnchanged, the delivery is acked if the inbox already stores this message as retrying or
-	// dead. AckIfStoredUnchanged also requires the same content.
+	// With AckIfStored or AckIfStoredUnchanged, the delivery is acked if the inbox already stores this message as
+	// retrying or dead. AckIfStoredUnchanged also requires the same content.
 	if queueing.AckIfStored {
 		seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r)
 		if err != nil {
@@ -171,7 +171,7 @@ func (s *sqlOrdering) storeIfBlocked(
 		return false, false, nil
 	}
 
-	// The message must wait. With Check, the caller identifies a new message first, and then calls Behind again.
+	// The message must wait. With CheckOnly, the caller identifies a new message first, and then calls Behind again.
 	if queueing.CheckOnly {
 		isNew, err := s.retries.transitions.isNew(ctx, r)
 		if err != nil {
@@ -193,7 +193,7 @@ func (s *sqlOrdering) storeIfBlocked(
 		return true, false, nil
 	}
 
-	// With Refuse, the caller does not want a blocked message stored.
+	// With FailIfBlocked, the caller does not want a blocked message stored.
 	if queueing.FailIfBlocked {
 		return false, false, delivery.ErrBlocked
 	}
@@ -223,11 +223,12 @@ func (s *sqlOrdering) storeIfBlocked(
 		return false, false, err
 	}
 
-	// Keep means that r is a duplicate of a stored message that has not run yet, whose row stays as it is.
+	// LeaveRow means that r is a duplicate of a stored message that has not run yet, whose row stays as it is.
 	if verdict == ident.LeaveRow {
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
 	}
 
+	// stmtInsertBlocked appends r to the retry queue, unless that queue already has its ID.
 	return true, false, s.retries.transitions.enqueue(ctx, r, escape, stmtInsertBlocked, r.keyArgs()...)
 }
 
@@ -240,6 +241,8 @@ func yieldsToRedelivery(known *record) bool { return known == nil || known.attem
 func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id string, err error) {
 	lastDeleted := ""
 	for {
+		// stmtReadKeyHead returns the ID of the first unfinished row with the ordering key, in either of the consumer's
+		// queues. That row can be the retry of a message that a redelivery has processed.
 		found, err := s.db.Row(ctx, stmtReadKeyHead, []any{r.queue, r.orderingKey}, &id)
 		if err != nil {
 			return "", err
@@ -253,7 +256,7 @@ func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id strin
 			return id, err
 		}
 
-		// If the delete has not removed the row, repeating it would never end.
+		// id equals lastDeleted if the delete below has not removed the row. Repeating that delete would never end.
 		if state != inboxProcessed || id == lastDeleted {
 			return id, nil
 		}
@@ -280,8 +283,8 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 	return s.ordering.deleteRetry(ctx, key)
 }
 
-// deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
-// message with that ordering key can now run.
+// deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the
+// next message with that ordering key can now run.
 func (s *sqlOrdering) deleteRetry(ctx context.Context, key inbox.Key) error {
 	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		return s.retries.rows.deleteRetry(ctx, key)
@@ -301,8 +304,8 @@ func (s *sqlOrdering) deleteRetry(ctx context.Context, key inbox.Key) error {
 // So while both are in use, all messages of the topic get the topic's key. Rows keep their sequence
 // numbers, and therefore their order.
 
-// findLane returns the messages that p must wait for. It changes the ordering key of p if the topic's keys
-// are merged. The usual case takes one round trip.
+// findLane returns the lane that p must wait for, without its Key. If the topic has both kinds of keys, findLane gives
+// the topic's key to p and to the topic's rows in the retry queue. The usual case takes one round trip.
 func (s *sqlOrdering) findLane(
 	ctx context.Context,
 	p *inbox.Postponed,
@@ -315,6 +318,8 @@ func (s *sqlOrdering) findLane(
 		return lane, err
 	}
 
+	// Both statements return the head of p's ordering key. topic_head also reports whether the retry queue has rows of
+	// the topic with the other kind of key.
 	queue := rowformat.RetryQueue(p.Key.Consumer)
 	topic := storedTopic(p.Topic)
 	if details.TopicKey != "" && s.mergesKeys {
@@ -344,9 +349,9 @@ func (s *sqlOrdering) findLane(
 	return lane, err
 }
 
-// findRecordLane is findLane for a record of a partitioned topic, whose ordering key is one of keys. It gives
-// p the key that the stored messages use: keys.Record while the retry queue has that key, and otherwise
-// keys.Partition while the retry queue has that one.
+// findRecordLane is findLane for a record of a partitioned topic, whose ordering key is one of keys. It gives p the key
+// that the stored messages use: keys.Record while the retry queue has that key, and otherwise keys.Partition while the
+// retry queue has that one. If it has neither, p keeps its key. No row changes.
 func (s *sqlOrdering) findRecordLane(
 	ctx context.Context,
 	p *inbox.Postponed,
@@ -393,7 +398,8 @@ func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details deliv
 	return lane, err
 }
 
-// errNotFirst releases a claimed message that must wait for an earlier message; see errSubscriptionClosing.
+// errNotFirst releases a claimed message that must wait for an earlier message. It wraps context.Canceled so that the
+// forwarder counts no failed attempt.
 var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
 
 // mergeKeysAndRequireHead checks the order before a message's first delivery from the retry queue. A replay enters that

@@ -29,6 +29,7 @@ func (s *Store) Check(ctx context.Context) error {
 	busyTimeout := 1
 	problem := ""
 	err := s.db.InReadTx(ctx, func(ctx context.Context) error {
+		// The statement "isolation" returns this transaction's isolation level, in lowercase words.
 		if _, err := s.db.Row(ctx, "isolation", nil, &level); err != nil {
 			return err
 		}
@@ -78,8 +79,8 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 		return problem, nil
 	}
 
-	// A trigger can redirect inserts to other tables. The insert of an inbox row would then no longer show whether
-	// a message is new.
+	// The statement "redirecting_trigger" describes a trigger that may redirect inserts to other tables. The insert of
+	// an inbox row would then no longer show whether a message is new.
 	hasTrigger, err := s.db.Row(ctx, s.db.FirstAvailable("redirecting_trigger"), nil, &problem)
 	if err != nil {
 		return "", err

@@ -145,8 +145,8 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.lanes = storeapi.InboxOf(store).Lanes
 	a.readCopy = storeapi.InboxOf(store).ReadCopy
 
-	// Rejected reports whether Config.Strict turns this warning into an error. A message that reuses an ID with another
-	// payload is then stored as dead by the payloadSaver, instead of being skipped as a duplicate.
+	// Rejected reports whether Config.Strict turns the warning about a reused ID into an error. A message that reuses
+	// an ID with another payload is then stored as dead by the payloadSaver, instead of being skipped as a duplicate.
 	if logIDReused.Rejected(cfg.Logger) {
 		a.payloadSaver = &payloadSaver{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
 	}
@@ -160,13 +160,13 @@ type attemptsStage struct {
 	retryQueue      Postponer               // nil if the store is not a Postponer
 	inbox           InboxStore              // nil if the store is not an InboxStore
 	duplicateLookup Seer                    // nil if the store is not a Seer
-	finder          messageFinder           // nil if the store is not a finder
+	finder          messageFinder           // nil if the store is not a messageFinder
 	lanes           delivery.OrderingLookup // nil for a custom store
 	readCopy        identity.CopyReader     // nil for a custom store
 	cfg             AttemptsConfig
 	application     *pipeline.Application // nil outside a pipeline
 	metrics         *telemetry.Inbox
-	loggedWarnings  sync.Map // see recordFirstWarning
+	loggedWarnings  sync.Map // the events and consumers that recordFirstWarning has seen
 
 	ids            identity.Resolver      // identifies a message before the application's middlewares
 	rewritingState *rewritingConsumers    // see strategyChooser
@@ -193,7 +193,7 @@ type attemptsStage struct {
 	overdue         overdueMessages // the messages that were stored after their ack deadline
 
 	// summaries caches which IDs and ordering keys have stored messages, which saves a lookup per delivery. A delivery
-	// that may have stored a message must invalidate it, or a later message could overtake that message.
+	// that may have stored a message must invalidate the cache, or a later message could overtake the stored one.
 	summaries delivery.Summaries
 }
 

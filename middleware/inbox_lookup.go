@@ -37,6 +37,8 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 			}
 
 			key := recordFinalKey(msg, cfg)
+
+			// The store records in firsts which earlier message this one duplicates, for the log line.
 			ctx, firsts := inbox.WithFirsts(msg.Context())
 			seen, err := store.Seen(ctx, key)
 			if err != nil {

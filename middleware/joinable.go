@@ -47,8 +47,8 @@ type joinable struct {
 // immediately cancel that subscription or the running handler. Watermill cancels ctx at shutdown
 // before it calls Close, and the handler must be able to finish.
 func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	// There are two cancellations. stop, below, ends the new deliveries. end cancels the wrapped subscription, and with
-	// it the context of a running handler.
+	// There are two cancellations. stop, below, ends the new deliveries. cancelInner cancels the wrapped subscription,
+	// and with it the context of a running handler.
 	inner, cancelInner := context.WithCancel(context.WithoutCancel(ctx))
 	in, err := j.Subscriber.Subscribe(inner, topic)
 	if err != nil {
@@ -81,7 +81,7 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 		}
 
 		if last := j.unregister(); last {
-			_ = j.closeOnce() // lets the subscriber commit the acks
+			_ = j.closeOnce() // lets the subscriber commit the acks; Close returns the error
 		} else {
 			// Other subscriptions still use the subscriber, so it stays open, and only this subscription is canceled.
 			// An immediate cancellation could roll back the last ack, and the wrapper cannot observe that commit. It
@@ -99,6 +99,7 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	return out, nil
 }
 
+// unregister counts a subscription as ended, and reports whether no active subscription remains.
 func (j *joinable) unregister() (last bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -117,12 +118,12 @@ func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out 
 		case <-ctx.Done():
 		}
 
-		if msg == nil {
+		if msg == nil { // in is closed, or ctx is canceled
 			return true
 		}
 
-		// Mark saves the subscriber's context as a value. The Joiner reads it, even after middlewares have replaced the
-		// message's context, to learn when the subscriber ends its transaction.
+		// WithDeliveredContext saves the subscriber's context as a value. The Joiner reads it, even after middlewares
+		// have replaced the message's context, to learn when the subscriber ends its transaction.
 		delivered := msg.Context()
 		msg.SetContext(delivery.WithDeliveredContext(delivered))
 

@@ -98,6 +98,7 @@ func (t *sharedTx) flushOutputIfFull() error {
 // The cause may recur in every transaction, and each failure repeats the handlers.
 const unbufferedOutputPeriod = time.Minute
 
+// suspendOutputBuffering makes enableOutputBuffer do nothing for the next unbufferedOutputPeriod.
 func (s *sharedMiddleware) suspendOutputBuffering() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

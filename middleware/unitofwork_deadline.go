@@ -56,12 +56,13 @@ func (d *lateStartGuard) isTooLate(id string, queuedAt, deadline time.Time) bool
 	return waitedOverHalf && mayNeedMore && !d.overranIDs.has(id)
 }
 
-// recordRun notes the duration of a run that has just ended, and whether it has reached its deadline.
-// The message has waited from queuedAt until began.
+// recordRun records a run that has just ended, for isTooLate. It can raise d.longestRun, and it adds id to d.overranIDs
+// or removes it. The message has waited from queuedAt until began.
 func (d *lateStartGuard) recordRun(id string, queuedAt, began, deadline time.Time) {
 	took := time.Since(began)
 
-	// The cancellation can come early, so the last tenth of the run's time counts as an overrun too.
+	// The handler's context can be canceled shortly before deadline. A run therefore also counts as an overrun if it
+	// ends in the last tenth of the time that it had.
 	overran := time.Until(deadline) <= deadline.Sub(began)/10
 	d.overranIDs.update(id, overran)
 

@@ -124,6 +124,7 @@ func (s *forwarderSession) handleUnavailable(lane []*leasedRow, err error, now t
 
 	s.bufferRelease(lane, noDelay) // keep the due time, so that the row's age reflects the outage
 
+	// The health check finds the outage through failingSession; see [Forwarder.outageError].
 	s.f.failingSession.Store(s)
 	tripped := s.outageDetector.RecordUnavailable(c.Lease.Seq, err, now)
 	s.handleOutage(err, tripped)

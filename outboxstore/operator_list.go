@@ -202,8 +202,7 @@ const (
 )
 
 // page runs the statement "list" in a separate transaction, and returns up to f.Limit rows in sequence order. It
-// ignores f.Group, and does not set Canceled and Erased. f.Limit must be
-// set; see [Filter.setDefaultsAndValidate].
+// ignores f.Group, and does not set Canceled and Erased. f.Limit must be set; see [Filter.setDefaultsAndValidate].
 func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (found []Row, err error) {
 	return sqlrun.AllInNewTx(ctx, o.db, "list", f.listArgs(readPayloads), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }

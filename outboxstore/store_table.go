@@ -22,8 +22,8 @@ type sqlTable struct {
 	usesSequence bool    // on PostgreSQL; see [sqlTable.staleSequenceError]
 }
 
-// newSQLTable describes the outbox if queueName is nil, and otherwise the inbox queue with that name. Only a dialect with a
-// sequence has the statement "behind", which reports whether the sequence is behind the table's rows.
+// newSQLTable describes the outbox if queueName is nil, and otherwise the inbox queue with that name. Only a dialect
+// with a sequence has the statement "behind", which reports whether the sequence is behind the table's rows.
 func newSQLTable(db *sqlrun.Runner, limits limits, queueName *string) sqlTable {
 	return sqlTable{db: db, limits: limits, queueName: queueName, usesSequence: db.Has("behind")}
 }

@@ -79,9 +79,9 @@ func (l *Loan) End() error {
 		return errNestedStillRunning
 	}
 
-	// Both calls have effects, so they run before any error is returned. Check waits for a statement that another
-	// goroutine is still running, and keeps the session open for the next handler. takeRejectedCall returns any call
-	// that an ambient database has rejected during the loan, and clears the goroutine's record of it.
+	// Both calls have effects, so they run before any error is returned. FinishCallback waits for a statement that
+	// another goroutine is still running, and keeps the session open for the next handler. takeRejectedCall returns any
+	// call that an ambient database has rejected during the loan, and clears the goroutine's record of it.
 	sessionErr := l.lentTx.session().FinishCallback(keepSession)
 	rejection := l.lentTx.takeRejectedCall(l.rejectionsBefore)
 

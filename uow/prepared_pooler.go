@@ -101,7 +101,8 @@ func (s *statementCache) awaitPoolerProbe(ctx context.Context) bool {
 }
 
 // rejectUnsafePooler tests at startup whether a connection pooler mixes up the prepared statements of different
-// clients, and returns ErrStatementsShared if it does.
+// clients, and returns ErrStatementsShared if it does. A probe that fails or is skipped does not fail startup. s may be
+// nil.
 func (s *statementCache) rejectUnsafePooler(ctx context.Context) error {
 	if s == nil || s.postgresPool.Load() == nil {
 		return nil
@@ -138,7 +139,7 @@ func (s *poolerProbe) probeAndRelease(ctx context.Context, pool *watchedPool) (m
 
 	conn, err := pool.acquire(ctx)
 	if err != nil {
-		return false
+		return false // no result is stored, so a later call runs the probe
 	}
 	defer func() { _ = conn.Close() }()
 
@@ -331,7 +332,7 @@ func queryValue[T any](ctx context.Context, conn *sql.Conn, query string) (value
 const (
 	statementMissing   = "26000"
 	statementExists    = "42P05"
-	wrongArgumentCount = "08P01" // wrong number of arguments
+	wrongArgumentCount = "08P01"
 	resultTypeChanged  = "0A000"
 )
 

@@ -55,7 +55,7 @@ type tx struct {
 	openTransfers  atomic.Int32 // pgx batches and copies in progress; counted only in a dry run
 	ended          atomic.Bool  // the transaction has ended, so contexts that outlive it cannot use it
 
-	mu            sync.Mutex // guards hooks and confirm
+	mu            sync.Mutex // guards hooks and confirmCommit
 	hooks         []hook
 	oneHook       [1]hook                             // backs hooks, because most transactions have one
 	confirmCommit func(context.Context) (bool, error) // set by [Confirm]

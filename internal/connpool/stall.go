@@ -15,7 +15,7 @@ const (
 	stalledAfter = 30 * time.Second
 	// minReportInterval is the minimum time between two reports of the same severity for one pool.
 	minReportInterval = 5 * time.Minute
-	// waitsUnread stands for a value of Stats.Waits that the next check reads; see ForFixed.
+	// waitsUnread is the value of Request.poolWaitsAtBegin until the next check reads Stats.Waits; see ForFixed.
 	waitsUnread = -1
 )
 
@@ -83,9 +83,9 @@ func (g *Gate) checkForStall() {
 	}
 }
 
-// takeDueStall records whether the pool is full. If a report is due, it returns the stall and its oldest transaction,
-// and records the report's time, which suppresses the next ones for minReportInterval. Otherwise oldest is nil. The
-// caller holds g.mu.
+// takeDueStall records whether the pool is full, and sets each poolWaitsAtBegin that is still waitsUnread. If a report
+// is due, it returns the stall and its oldest transaction, and records the report's time, which suppresses the next
+// ones for minReportInterval. Otherwise oldest is nil. The caller holds g.mu.
 func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	detector := &g.stalls
 	s = Stall{Duration: now.Sub(detector.lastProgress), Pool: g.poolStats(), Waiting: g.shares.waiting}

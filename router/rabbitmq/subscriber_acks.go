@@ -118,6 +118,7 @@ func (a *ackBatcher) wakeSender() {
 func (a *ackBatcher) run() {
 	defer close(a.stopped)
 
+	// The timer can also fire when no ack is waiting. That flush sends nothing.
 	timer := time.NewTimer(maxAckDelay)
 	defer timer.Stop()
 

@@ -58,7 +58,7 @@ func (o observedExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.Batch
 	return observedBatch{BatchResults: o.target.SendBatch(ctx, b), observer: call, endTransfer: end}
 }
 
-// CopyFrom announces the copy with Transfer. In a unit of work, the copy would occupy the only connection, so the
+// CopyFrom announces the copy with BeginTransfer. In a unit of work, the copy would occupy the only connection, so the
 // observer warns about any statement that runs before the copy ends.
 func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	call := o.observerFor(ctx)

@@ -11,19 +11,20 @@ import (
 
 // A Strategy names the rows of one delivery: it chooses the ID and key under which middleware.Attempts stores the
 // message. That is not obvious, because the application's middlewares can change both, and a message may have to be
-// stored before it has passed them. ctx is the delivery's context before those middlewares.
+// stored before it has passed them. ctx is the delivery's context before those middlewares. A key is provisional until
+// the inbox stage has confirmed it.
 type Strategy interface {
 	// RecordForWaiting returns the record of a message that is stored before its handler runs.
 	RecordForWaiting(ctx context.Context) Record
-	// RecordForPaused is like Waiting, for a message whose consumer is paused. If duplicate is true, the caller acks the message
-	// instead of storing it. known reports whether an ID is processed or accepted. After an error, the message must
-	// stay in its broker.
+	// RecordForPaused is like RecordForWaiting, for a message whose consumer is paused. If duplicate is true, the
+	// caller acks the message instead of storing it. known reports whether an ID is processed or accepted. After an
+	// error, the message must stay in its broker.
 	RecordForPaused(ctx context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error)
-	// RecordForQueue completes a record for the store's Behind method, which stores a message behind the earlier messages with
-	// its ordering key.
+	// RecordForQueue completes a record for the store's Behind method, which stores a message behind the earlier
+	// messages with its ordering key.
 	RecordForQueue(ctx context.Context, r Record) Record
-	// RecordAfterIDTaken returns the record with which to call Behind again, after Behind has rejected r because another message has
-	// the row with its ID. errIDTaken is that error, a [delivery.ErrIDTaken].
+	// RecordAfterIDTaken returns the record with which to call Behind again, after Behind has rejected r because
+	// another message has the row with its ID. errIDTaken is that error, a [delivery.ErrIDTaken].
 	RecordAfterIDTaken(ctx context.Context, r Record, errIDTaken error) Record
 
 	// RecordForFailed returns the record of a message whose delivery has failed.
@@ -45,12 +46,12 @@ type Strategy interface {
 type Overdue struct {
 	ID, RowID     string            // as delivered, and as stored
 	PayloadDigest [sha256.Size]byte // a digest of the delivered key and the payload
-	ContentDigest [sha256.Size]byte // also of the metadata
+	ContentDigest [sha256.Size]byte // a digest that also covers the metadata
 	Key           inbox.Key         // after the application's middlewares
-	Err           error             // as those middlewares received it
-	Cause         error             // of the canceled context; Watermill's Retry returns it instead of Err
+	Err           error             // the error that those middlewares received
+	Cause         error             // the cause of the context's cancellation; Watermill's Retry returns it instead of Err
 
-	Acked             atomic.Bool // a redelivery was acked in time
+	Acked             atomic.Bool // a redelivery was acked in time, so the broker sends no more
 	MiddlewareTooSlow atomic.Bool // a middleware has exceeded the deadline, so another run would reveal no key
 }
 
@@ -62,7 +63,8 @@ type Plain struct{ Entered *Record }
 // RecordForWaiting returns the identity with which the message entered, because it has not passed the middlewares yet.
 func (p Plain) RecordForWaiting(context.Context) Record { return *p.Entered }
 
-// RecordForPaused reports a duplicate only if the message's final ID, or the ID of its separate row, is known. It never fails.
+// RecordForPaused reports a duplicate only if the message's final ID, or the ID of its separate row, is known. It never
+// fails.
 func (p Plain) RecordForPaused(_ context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error) {
 	r = *p.Entered
 	duplicate = known(r.Key)
@@ -77,8 +79,9 @@ func (p Plain) RecordForPaused(_ context.Context, known func(inbox.Key) bool) (r
 	return r, known(r.Key), nil
 }
 
-// RecordForQueue adds the origin to r. It also keeps the store from assuming that IDs are stable: the queued message has not
-// passed the middlewares, and sharing a row with a different message would lose one of them.
+// RecordForQueue adds to r what its later delivery needs; see [Record.WithOrigin]. It also keeps the store from
+// assuming that IDs are stable: the queued message has not passed the middlewares, and sharing a row with a different
+// message would lose one of them.
 func (Plain) RecordForQueue(ctx context.Context, r Record) Record {
 	r = r.WithOrigin(ctx)
 	if r.Details.IDStability == delivery.IDsStable && !r.Details.GeneratedID {
@@ -92,7 +95,8 @@ func (Plain) RecordAfterIDTaken(_ context.Context, r Record, errIDTaken error) R
 	return r.InSeparateRow(errIDTaken)
 }
 
-// RecordForFailed returns the most final identity that the failed delivery has revealed, with the origin that its retry needs.
+// RecordForFailed returns the record under the message's confirmed key, or under its provisional key if it has not
+// reached the inbox stage. It adds what the retry needs; see [Record.WithOrigin].
 func (p Plain) RecordForFailed(ctx context.Context) Record {
 	r := *p.Entered
 
@@ -127,8 +131,8 @@ func (Plain) Bury(r Record, _ bool, write func(Record, bool) error) error {
 	return write(r.ForDeadHook(r.MessageKey().MessageID), mayBeProcessed)
 }
 
-// RedeliveryOf decides whether the delivery is the broker's redelivery of a message that was stored after its ack deadline.
-// The caller acks such a redelivery without running the handler.
+// RedeliveryOf returns the overdue messages of which the delivery is the broker's redelivery. If there are any, the
+// caller acks the delivery without running the handler.
 //
 // A delivery with equal metadata is a redelivery. If only the metadata differs, a middleware might tell the two
 // messages apart, so the first such delivery runs. If it becomes overdue too, known has several entries. That suggests
@@ -138,7 +142,8 @@ func (p Plain) RedeliveryOf(_ context.Context, known, equal []*Overdue) []*Overd
 		return equal
 	}
 
-	// With a confirmed key or a slow middleware, another run would reveal nothing about the copy.
+	// A run would only serve to learn the key that the middlewares give this delivery. That key is either known
+	// already, or a middleware is too slow to reveal it before the deadline.
 	runWouldRevealNothing := p.Entered.Details.KeyConfirmed || known[0].MiddlewareTooSlow.Load()
 	if runWouldRevealNothing || len(known) > 1 {
 		return known

@@ -47,7 +47,8 @@ type Outbox interface {
 	Stage(ctx context.Context, topic string, messages ...*message.Message) error
 }
 
-// Schedule is a validated recurring message.
+// Schedule is a validated recurring message. An alias is the same schedule under another service name, and a definition
+// is the stored description of a schedule, with which a changed expression is detected.
 type Schedule struct {
 	Name     string
 	Cron     *Cron
@@ -71,8 +72,9 @@ type Schedule struct {
 	idPrefix string // makes the message IDs differ from those of other simulations; set only by Simulate
 }
 
-// Message returns the message for a tick. Its ID is a version 8 UUID, because some transports limit
-// IDs to 36 characters. Replicas of different releases and service names must derive the same ID.
+// Message returns the message for a tick. Its ID is a version 8 UUID, because some transports limit IDs to 36
+// characters. The ID depends only on the schedule's name and the tick, because replicas of different releases and
+// service names must derive the same ID.
 func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message {
 	instant := tick.UTC().Format(time.RFC3339)
 	id := sha256.Sum256([]byte(s.idPrefix + s.Name + "\x00" + instant))
@@ -184,7 +186,7 @@ func (s *Schedule) sendDueTicks(ctx context.Context) (now, done time.Time, err e
 	if err != nil {
 		return databaseTime(), first, err
 	}
-	if !advanced { // another replica was first, but it may not have sent the later ticks
+	if !advanced { // another replica has advanced the progress to first or beyond, but may not have sent the later ticks
 		return databaseTime(), first, nil
 	}
 

@@ -29,7 +29,8 @@ import (
 //   - currentFinding calls Find for each remaining row, because a redelivery from the broker may have changed its
 //     state.
 //
-// Rows are held as inbox.Finding, the result type of Find, because that type has the rules that name a state.
+// A row's number is its seq. Rows are held as inbox.Finding, the result type of Find, because that type has the rules
+// that name a state.
 
 // storedList lists the stored inbox messages with a state name, or all of them for stateAny.
 type storedList string
@@ -145,8 +146,8 @@ func (l storedList) readMatches(
 }
 
 // candidatePages yields the rows after the given number that can have the list's state, in order of their numbers. Most
-// rows are processed, so the lists processed and any page through the whole table. The other lists first collect the
-// numbers of their few rows, and then read those rows.
+// rows are processed, so the lists for stateProcessed and stateAny page through the whole table. The other lists first
+// collect the numbers of their few rows, and then read those rows.
 func (l storedList) candidatePages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
 	statements := optional.New(db.UnitOfWork, "state.sql")
 	if l == stateProcessed || l == stateAny {
@@ -178,6 +179,7 @@ func (l storedList) candidatePages(ctx context.Context, db *database.DB, after i
 func tablePages(ctx context.Context, statements *optional.Feature, after int64) iter.Seq2[[]inbox.Finding, error] {
 	return func(yield func([]inbox.Finding, error) bool) {
 		for {
+			// inbox_page returns up to MaxPage rows whose numbers are greater than after, in ascending order.
 			page, err := optional.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
 
 			// Yield a copy, because the caller filters the page in place.
