@@ -99,7 +99,9 @@ func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []stri
 
 			// An application's own ID can have that form too, so the row's header must confirm that it belongs to
 			// the message.
-			if _, origin := rowformat.Parse(queue, rowID, nil, metadata); ident.MessageIDOfRow(rowID, origin) == id {
+			var noPayload []byte
+			_, origin := rowformat.Parse(queue, rowID, noPayload, metadata)
+			if ident.MessageIDOfRow(rowID, origin) == id {
 				ids = append(ids, rowID)
 			}
 			return nil

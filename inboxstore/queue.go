@@ -149,7 +149,7 @@ func (s *sqlQueue) appendRenamed(
 ) ([]outboxstore.Result, error) {
 	results := make([]outboxstore.Result, len(envelopes))
 	var fresh []outboxstore.Envelope
-	var slots []int // the position in envelopes of each element of fresh
+	var positions []int // the position in envelopes of each element of fresh
 	for i, e := range envelopes {
 		key := inbox.Key{
 			Consumer:       consumer,
@@ -168,13 +168,13 @@ func (s *sqlQueue) appendRenamed(
 			results[i] = duplicateWithoutContent(key)
 		} else {
 			fresh = append(fresh, e)
-			slots = append(slots, i)
+			positions = append(positions, i)
 		}
 	}
 
 	appended, err := s.forConsumer(consumer).Append(ctx, fresh...)
 	for i, result := range appended {
-		results[slots[i]] = result
+		results[positions[i]] = result
 	}
 
 	return results, err
@@ -204,13 +204,13 @@ func (s *sqlQueue) clearErasedConflicts(ctx context.Context, consumer string, re
 		return err
 	}
 
-	erased := map[int64]bool{}
+	lostContent := map[int64]bool{}
 	for _, f := range rows {
-		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
+		lostContent[f.Seq] = lostContent[f.Seq] || f.Erased || !f.canceledAt.IsZero()
 	}
 
 	for i, r := range results {
-		if e := r.Envelope; erased[r.Seq] {
+		if e := r.Envelope; lostContent[r.Seq] {
 			results[i] = duplicateWithoutContent(inbox.Key{
 				MessageID:      e.Message.UUID,
 				Tenant:         e.Tenant,
@@ -352,7 +352,8 @@ func (s *sqlQueue) checkLeaseWithoutStart(ctx context.Context, claim *rowClaim) 
 func (s *sqlQueue) recordStart(ctx context.Context, claim *rowClaim) (current bool, err error) {
 	err = s.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 		args := []any{claim.lease.Seq, claim.lease.Receipt, rowformat.ClaimedSuffix}
-		current, err = s.db.Row(ctx, "start", args, new(int64))
+		var unusedSeq int64
+		current, err = s.db.Row(ctx, "start", args, &unusedSeq)
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {

@@ -61,7 +61,8 @@ func (j *job) newPolicy() deliveryPolicy {
 	// of staying unacked. If the application has set Aside itself, the policy stays as the application has configured
 	// it.
 	d := j.record.Delivery
-	if d.Ordering.DefaultKey != "" && !p.Aside && j.retryQueue != nil {
+	deliversInOrder := d.Ordering.DefaultKey != ""
+	if deliversInOrder && !p.Aside && j.retryQueue != nil {
 		p.keepsOrderInRetryQueue = true
 		p.Aside = !d.Ordering.LeavesUnacked
 		p.OrderingKey = cmp.Or(p.OrderingKey, d.Ordering.DefaultKey)
@@ -70,7 +71,8 @@ func (j *job) newPolicy() deliveryPolicy {
 	// If package kafka is used without package router, the Kafka record's key becomes the ordering key, so that later
 	// records with that key wait behind a stored one. The in-flight slot identifies that subscriber.
 	fromRouter := d.Subscription != nil
-	if p.Aside && p.OrderingKey == "" && !fromRouter && j.inFlightSlot() != nil {
+	storesWithoutKey := p.Aside && p.OrderingKey == ""
+	if storesWithoutKey && !fromRouter && j.inFlightSlot() != nil {
 		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))
 	}
 

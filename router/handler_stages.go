@@ -88,12 +88,14 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 }
 
 func (p *plan) immediateRetryConfig() middleware.RetryConfig {
+	attemptsStageDelaysRetry := p.backsOff() && p.onFailure != failTopic
+
 	return middleware.RetryConfig{
 		Tries:             p.retry.Tries,
 		Interval:          p.retry.Interval,
 		MaxInterval:       p.retry.MaxInterval,
 		Permanent:         p.retry.Permanent,
-		LongPausesOutside: p.backsOff() && p.onFailure != failTopic,
+		LongPausesOutside: attemptsStageDelaysRetry,
 	}
 }
 
@@ -211,7 +213,8 @@ func (h *handler) addTransactionStages(s *pipeline.Stages) {
 
 	// Without an outbox, a crash after the commit would lose the returned messages, because the inbox
 	// skips the redelivery.
-	if p.hasInbox && !p.hasOutbox && !cfg.AcceptOutputLoss {
+	mayLoseOutput := p.hasInbox && !p.hasOutbox
+	if mayLoseOutput && !cfg.AcceptOutputLoss {
 		s.RejectOutput = middleware.RefuseOutput
 	}
 

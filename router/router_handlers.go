@@ -228,7 +228,8 @@ func (r *Router) addRunningHandler(h *handler) error {
 			return err
 		}
 
-		if h.hasConsumer() && other.plan.hasInbox && other.plan.consumer == p.consumer {
+		sharesInboxRows := h.hasConsumer() && other.plan.hasInbox && other.plan.consumer == p.consumer
+		if sharesInboxRows {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}

@@ -113,12 +113,13 @@ func withContextError(ctx context.Context, err error) error {
 	// the second is only an upper limit.
 	deadline, hasDeadline := ctx.Deadline()
 	pastDeadline := hasDeadline && time.Until(deadline) <= 0
-	if pastDeadline && ctx.Done() != nil && dialect.Connection(err) {
+	awaitsTimer := pastDeadline && ctx.Done() != nil
+	if awaitsTimer && dialect.Connection(err) {
 		timeutil.Sleep(ctx, time.Second)
 	}
 
-	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
-		return errors.Join(ended, err)
+	if ctxErr := ctx.Err(); ctxErr != nil && !errors.Is(err, ctxErr) {
+		return errors.Join(ctxErr, err)
 	}
 
 	return err
@@ -164,7 +165,8 @@ func (t *ownTx) runAttempt(ctx context.Context, fn func(context.Context) error) 
 
 		if inCallback { // fn has panicked or called runtime.Goexit
 			_ = t.session().FinishCallback(endSession)
-			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
+			var noCause error
+			_ = t.abort(ctx, noCause) // the panic takes precedence over a rollback error
 		}
 	}()
 
@@ -261,9 +263,9 @@ func (w *UnitOfWork) beginError(ctx context.Context, err error) error {
 // commit commits the transaction and runs its hooks. A cancellation of ctx interrupts it only after a
 // delay, because the outcome of an interrupted commit is unknown; see [commitContext].
 func (t *ownTx) commit(ctx context.Context) error {
-	returned := false
+	driverReturned := false
 	defer func() {
-		if !returned { // release the locks if the driver panics
+		if !driverReturned { // release the locks if the driver panics
 			_ = t.rollback(ctx)
 			t.finish(notCommitted)
 		}
@@ -273,10 +275,11 @@ func (t *ownTx) commit(ctx context.Context) error {
 	defer t.commitCtx.close()
 
 	err := t.conn.Commit(&t.commitCtx)
-	returned = true
+	driverReturned = true
 
 	if errors.Is(err, ErrEnded) { // the callback has ended the transaction directly
-		return t.resolveEndedByCallback(ctx, nil)
+		var noCause error
+		return t.resolveEndedByCallback(ctx, noCause)
 	}
 	if err != nil {
 		t.finish(notCommitted)

@@ -164,8 +164,8 @@ func (s *Session) freeConnection(ctx context.Context) error {
 	// Yield reads the remaining rows of an earlier query, and records any failure in abortedBy with the current call
 	// site. That site belongs to the call that needs the connection, not to the failed query, so the text is reworded
 	// to say so.
-	if last := s.abortedBy.Load(); last != before {
-		s.abortedBy.Store(&abortingStatement{err: last.err, site: "a query whose rows were still open at " + last.site})
+	if after := s.abortedBy.Load(); after != before {
+		s.abortedBy.Store(&abortingStatement{err: after.err, site: "a query whose rows were still open at " + after.site})
 	}
 
 	s.openResult = nil
@@ -173,16 +173,19 @@ func (s *Session) freeConnection(ctx context.Context) error {
 }
 
 // failPermanently makes the session rollback-only, whatever nested transactions are rolled back later, and returns err.
-func (s *Session) failPermanently(err error) error { return s.failUntilRollback(err, nil) }
+func (s *Session) failPermanently(err error) error {
+	var noSavepoint *Savepoint
+	return s.failUntilRollback(err, noSavepoint)
+}
 
 // failUntilRollback makes the session rollback-only, and returns err. The last argument is the savepoint whose rollback
 // clears the error, or nil if none does. The session retains only its first error. If a second one concerns another
 // savepoint, the first becomes permanent, because removing it would lose the second.
-func (s *Session) failUntilRollback(err error, in *Savepoint) error {
+func (s *Session) failUntilRollback(err error, clearedBy *Savepoint) error {
 	if s.rollbackOnlyErr == nil {
 		s.rollbackOnlyErr = txmark.Unusable(err)
-		s.rollbackOnlyIn = in
-	} else if in != s.rollbackOnlyIn {
+		s.rollbackOnlyIn = clearedBy
+	} else if clearedBy != s.rollbackOnlyIn {
 		s.rollbackOnlyIn = nil
 	}
 	return err

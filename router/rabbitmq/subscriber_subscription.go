@@ -195,7 +195,7 @@ func (q *subscription) run(c *consumer) {
 // newConsumerWithBackoff retries with backoff until it has started a new consumer. It returns nil if the
 // subscription ends first.
 func (q *subscription) newConsumerWithBackoff(delays *backoff.ExponentialBackOff) *consumer {
-	var lastRenewal time.Time
+	var closedForCredentialsAt time.Time
 	for q.sleep(delays.NextBackOff()) {
 		c, err := q.newConsumer(q.ctx)
 		if err == nil {
@@ -214,11 +214,11 @@ func (q *subscription) newConsumerWithBackoff(delays *backoff.ExponentialBackOff
 		// If the broker has denied access and Credentials now returns other values, closeIfCredentialsChanged closes
 		// the connection, so that the next attempt logs in with them. Allow that at most once per minute: it interrupts
 		// the other subscriptions on the connection, and Credentials may return a new token on every call.
-		if time.Since(lastRenewal) > time.Minute {
-			changed, renewalErr := q.connection.closeIfCredentialsChanged(q.connection.currentSocket(), err)
-			err = errors.Join(err, renewalErr)
+		if time.Since(closedForCredentialsAt) > time.Minute {
+			changed, credentialsErr := q.connection.closeIfCredentialsChanged(q.connection.currentSocket(), err)
+			err = errors.Join(err, credentialsErr)
 			if changed {
-				lastRenewal = time.Now()
+				closedForCredentialsAt = time.Now()
 			}
 		}
 

@@ -112,10 +112,10 @@ func (c *consumer) cancelIfPaused() (keepReceiving bool) {
 	// At a cancel, a quorum queue takes back the messages that are on their way to the consumer, and
 	// counts a delivery for each. No message is on its way while the prefetch window is full, so
 	// withhold the acks and let the window fill first.
-	unacked, release := c.acks.withholdAcks()
+	unacked, resumeAcks := c.acks.withholdAcks()
 	prefetched := c.receiveUpTo(c.prefetchCount() - unacked)
 	prefetched = append(prefetched, c.cancelConsumer()...)
-	release()
+	resumeAcks()
 
 	return c.dispatchAll(prefetched)
 }

@@ -10,7 +10,8 @@ import (
 // ObservePausedTopics reports the names that list returns as the outbox's "paused" gauge, until stop is called.
 // list queries the database, so it runs in the background and its result is cached, as in [Observe].
 func ObservePausedTopics(provider metric.MeterProvider, list func(context.Context) ([]string, error)) (stop func()) {
-	m := newMeter(provider, "")
+	const noLabel = ""
+	m := newMeter(provider, noLabel)
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
 		metric.WithDescription("1 for each paused topic or topic prefix. Other topics have no value."))
 

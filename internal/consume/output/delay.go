@@ -33,7 +33,10 @@ func (discardPublisher) Close() error                              { return nil 
 // read a delay directly, whereas calling that publisher for every message would allocate.
 var delayKey = func() any {
 	recorder := &keyRecorder{Context: delay.WithContext(context.Background(), delay.Delay{})}
-	_ = SetDelay(delay.PublisherConfig{}, "", message.NewMessageWithContext(recorder, "", nil)) // only a delay generator can fail, and none is set
+	const anyUUID = ""
+	const anyTopic = ""
+	emptyMessage := message.NewMessageWithContext(recorder, anyUUID, message.Payload(nil))
+	_ = SetDelay(delay.PublisherConfig{}, anyTopic, emptyMessage) // only a delay generator can fail, and none is set
 	return recorder.key
 }()
 

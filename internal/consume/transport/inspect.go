@@ -34,7 +34,8 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	all, subscriptions := unwrapLayers(subscribers)
 	layers := skipDecorators(topic, all)
 	t, depth := defaultTraits(topic, layers)
-	t.LacksForeignContextValues = t.LacksForeignContextValues && len(layers) == len(all) // a decorator can add values
+	hasDecorators := len(layers) != len(all)
+	t.LacksForeignContextValues = t.LacksForeignContextValues && !hasDecorators // a decorator can add values
 
 	// Stated properties override those defaults. The subscriber's private settings fill in what is not stated.
 	s := readStatedProperties(config, topic, attempts, layers)
@@ -141,7 +142,8 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 		t.WrapsSQL = t.WrapsSQL && !strings.HasPrefix(outer, "sql.")
 
 		// If no layer's type was recognized, watermill-sql may be hidden inside. Only the messages can show that.
-		t.MayWrapSQL = !t.LacksForeignContextValues && !t.WrapsSQL && (depth == unrecognizedDepth || t.KnownOnlyByName)
+		noTypeRecognized := depth == unrecognizedDepth || t.KnownOnlyByName
+		t.MayWrapSQL = noTypeRecognized && !t.LacksForeignContextValues && !t.WrapsSQL
 	}
 
 	return t, depth
@@ -204,7 +206,8 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 	brokerOrders := t.Ordering == Ordered
 
 	// A stated ordering replaces the default. It starts as Ordered, and the switch below corrects that for Unordered.
-	if s.value != 0 {
+	isStated := s.value != 0
+	if isStated {
 		t.Ordering = Ordered
 		t.OrderingReason = "stated by the subscriber"
 		t.MayOrder = false
@@ -236,8 +239,8 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 
 	// Several subscriptions break the order, unless the broker keeps it, or transport.Properties state OrderedByTopic.
 	// The method InOrder alone is not enough, because it describes only one subscription.
-	describedAsOrdered := s.value == public.OrderedByTopic && s.fromProperties
-	parallelBreaksOrder := subscriptions > 1 && !brokerOrders && !describedAsOrdered
+	orderedByProperties := s.value == public.OrderedByTopic && s.fromProperties
+	parallelBreaksOrder := subscriptions > 1 && !brokerOrders && !orderedByProperties
 
 	switch {
 	case parallelBreaksOrder:
@@ -248,7 +251,7 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 		t.Ordering = Unknown
 		t.OrderingReason = t.Name + " is unordered, but its wrapper may add an order"
 		t.MayOrder = true
-		t.WrapsUnordered = t.KnownOnlyByName || s.value != 0
+		t.WrapsUnordered = t.KnownOnlyByName || isStated
 	}
 }
 
