@@ -44,6 +44,9 @@ func (s *sqlFacts) findReused(ctx context.Context, consumer, id string, limit in
 			continue
 		}
 
+		// find_reused returns up to limit rows whose IDs are in the range [from, to). It also examines the queue's first
+		// maxReusedExamined "reused-" rows, and returns those outside that range whose header has id as its UUID. Only
+		// these come with an idempotency key and a payload.
 		args := []any{queue, from, to, limit, rowformat.HeaderUUID(id), maxReusedExamined}
 		err := s.db.Each(ctx, "find_reused", args, func(scan sqlrun.Scan) error {
 			var rowID string
@@ -89,6 +92,7 @@ func limitPerConsumer(messages []messageRef, limit int) []messageRef {
 // copyIDs returns the IDs of the "ID#DIGEST" rows that hold copies of the message with the given ID, in both queues of
 // the consumer.
 func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
+	// s.findCopies returns the ID and metadata of each row of a queue whose ID is in the range [from, to).
 	from, to := ident.CopyRange(id)
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
 		err := s.db.Each(ctx, s.findCopies, []any{queue, from, to}, func(scan sqlrun.Scan) error {

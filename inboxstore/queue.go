@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file stores and finishes the messages that Accept stored. Each has a row in inbox_stored, with its content
+// This file inserts and finishes accepted messages. Each has a row in inbox_stored, with its content
 // and lease, and an inbox row, which deduplicates it. The outbox's queue code knows only the former, so the types
 // here add the steps that keep the two in agreement. They also record the start of a delivery, after which Cancel
 // and Reschedule are too late.
@@ -43,14 +43,14 @@ type sqlQueue struct {
 	subscribed map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
 }
 
-// queueStatements holds the statements that differ between dialects; see dialect/statements.go.
+// queueStatements holds the names of the statements that a custom dialect can lack; see dialect/statements.go.
 type queueStatements struct {
 	beforePoll      string // sets the planner's options for the poll
 	countRetrying   string // counts the accepted messages that wait for a retry
 	countByTopic    string // counts a broker's stored messages by topic
 	findUnprocessed string // reads a stored message by ID, for an intake
 
-	// Optional statements that the dialect has.
+	// Whether the dialect has the statement that does the following.
 	hasPoll        bool // finds the queues that may have due rows
 	hasFirstKeyed  bool // checks whether a queue has an unfinished row with an ordering key
 	hasCountQueues bool // counts the rows of several queues together
@@ -189,8 +189,9 @@ func (s *sqlQueue) clearErasedConflicts(ctx context.Context, consumer string, re
 		msg := r.Envelope.Message
 		conflictsWithEmpty := r.Conflict && len(msg.Payload) == 0
 
-		// Removing a row's content also removes the intake from its metadata. If the intake is still there, the
-		// payload was empty from the start, and the conflict is real.
+		// For a conflict, msg is the stored message. Removing a row's content also removes the intake from its
+		// metadata. If the intake is still there, the payload was empty from the start, and the conflict is real.
+		// Each fact gets the state storedProcessed, because loadMarksIfAvailable skips the rows in other states.
 		if conflictsWithEmpty && rowformat.Decode(consumer, msg.Copy()).Intake == nil {
 			rows = append(rows, fact{state: storedProcessed, Finding: inbox.Finding{Seq: r.Seq}})
 		}
@@ -270,6 +271,8 @@ func (q sqlAcceptedQueue) Complete(ctx context.Context, leases []outboxstore.Lea
 func (s *sqlQueue) completeSeparately(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
+
+	// markProcessedIfLeased disables table scans itself where that is necessary.
 	err = s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		seqs, err = s.dedup.markProcessedIfLeased(ctx, leases)
 		return err
@@ -278,9 +281,9 @@ func (s *sqlQueue) completeSeparately(ctx context.Context, leases []outboxstore.
 }
 
 // removeFiltered finishes an accepted message that a middleware acked without running the
-// handler. It deletes the message's inbox row, so that a later message with the same ID is not
-// skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
-// row either.
+// handler. In one transaction, it marks the stored row as processed, and deletes the message's failure count and inbox
+// row. A later message with the same ID is then not skipped as a duplicate. A message from a broker that is filtered out
+// in this way leaves no inbox row either.
 func (s *sqlQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
 	// Record in claim that a transaction is about to finish its row. endFence records whether it did.
 	claim.beginFence()
@@ -295,7 +298,7 @@ func (s *sqlQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
 		if err != nil {
 			return err
 		}
-		if !current[claim.lease.Seq] {
+		if !current[claim.lease.Seq] { // the lease is lost, so roll back
 			return inbox.ErrInFlight
 		}
 
@@ -311,7 +314,7 @@ func (s *sqlQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
 	return err
 }
 
-// startDelivery records the start of a delivery, and reports whether claim is still the lease. It waits while the
+// startDelivery records the start of a delivery, and reports whether claim still has its lease. It waits while the
 // database is unavailable, because an outage must not count against a message.
 func (s *sqlQueue) startDelivery(ctx context.Context, claim *rowClaim) (current bool, err error) {
 	for {
@@ -350,6 +353,8 @@ func (s *sqlQueue) checkLeaseWithoutStart(ctx context.Context, claim *rowClaim) 
 // recordStart marks the lease as started, so that Cancel and Reschedule can no longer end it. It returns false
 // if claim has lost its lease.
 func (s *sqlQueue) recordStart(ctx context.Context, claim *rowClaim) (current bool, err error) {
+	// The statement start removes the suffix from the lease owner of the row in inbox_stored. It returns a row only if
+	// the lease token (Receipt) is still current.
 	err = s.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 		args := []any{claim.lease.Seq, claim.lease.Receipt, rowformat.ClaimedSuffix}
 		var unusedSeq int64

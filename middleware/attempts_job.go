@@ -56,10 +56,9 @@ func (j *job) newPolicy() deliveryPolicy {
 		}
 	}
 
-	// A subscription that delivers in order provides an ordering key in Hold.Key. A failed message is stored under that
-	// key, so that later messages queue behind it. Aside means that a failed message waits in the retry queue instead
-	// of staying unacked. If the application has set Aside itself, the policy stays as the application has configured
-	// it.
+	// A subscription that delivers in order provides a default ordering key. A failed message is stored under that key,
+	// so that later messages queue behind it. Aside means that a failed message waits in the retry queue instead of
+	// staying unacked. A policy that already has Aside is not changed.
 	d := j.record.Delivery
 	deliversInOrder := d.Ordering.DefaultKey != ""
 	if deliversInOrder && !p.Aside && j.retryQueue != nil {
@@ -69,7 +68,8 @@ func (j *job) newPolicy() deliveryPolicy {
 	}
 
 	// If package kafka is used without package router, the Kafka record's key becomes the ordering key, so that later
-	// records with that key wait behind a stored one. The in-flight slot identifies that subscriber.
+	// records with that key wait behind a stored one. An in-flight slot shows that the message comes from package
+	// kafka, so its context has a record.
 	fromRouter := d.Subscription != nil
 	storesWithoutKey := p.Aside && p.OrderingKey == ""
 	if storesWithoutKey && !fromRouter && j.inFlightSlot() != nil {
@@ -103,9 +103,9 @@ func (j *job) isIdentified() bool {
 // hasInboxSubscriber reports whether the handler's settings ensure that an inbox subscriber delivers the consumer's
 // stored messages.
 //
-// That matters if the broker redelivers a message that the retry queue already stores, and the redelivery fails. The
-// redelivery is normally acked without being counted, because the stored message will run. If the stored message may
-// never be delivered, the store allows that only for a row that is leased or not due yet.
+// The store needs the result if the broker redelivers a message that is already in the retry queue, and the redelivery
+// fails. With an inbox subscriber, the redelivery is acked without being counted, because the stored message will run.
+// Without one, the store permits such an ack only if the stored row is leased or not due yet.
 func (j *job) hasInboxSubscriber() bool {
 	d := j.record.Delivery
 	if fromRouter := d.Subscription != nil; fromRouter {
@@ -141,7 +141,7 @@ func (j *job) mustStopWaiting() bool {
 // countsBeforeStart reports whether CountBeforeStart applies to the delivery. That setting counts a failure before the
 // handler runs, so that a crash uses up an attempt. It needs a limit of attempts, and a key that the store accepts.
 func (j *job) countsBeforeStart() bool {
-	hasLimit := j.policy.MaxAttempts >= 0
+	hasLimit := j.policy.MaxAttempts >= 0 // a negative value means unlimited
 	return j.policy.CountBeforeStart && hasLimit && j.isIdentified()
 }
 
@@ -176,7 +176,8 @@ func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 		return false
 	}
 
-	// TryBegin inserts the row if it is missing. The error rolls the savepoint back, which undoes that.
+	// rejoin runs the function in a savepoint of the subscriber's transaction. TryBegin inserts the row if it is
+	// missing, so the function returns errLookupOnly to roll that back. Any other failure leaves found false.
 	_ = (*rejoin)(ctx, func(ctx context.Context) error {
 		outcome, err := j.inbox.TryBegin(ctx, key)
 		found = err == nil && outcome == inbox.Duplicate
@@ -192,7 +193,7 @@ var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 // isConfirmedKeyDuplicate asks the store whether the message is processed or accepted. It uses the confirmed key, which
 // is the key that the message had after the application's middlewares.
 func (j *job) isConfirmedKeyDuplicate() bool {
-	key, _ := j.record.Delivery.ConfirmedKey()
+	key, _ := j.record.Delivery.ConfirmedKey() // the callers ask only after a run has succeeded
 	ctx, cancel := j.storeContext(j.record)
 	defer cancel()
 	return j.isKnownDuplicate(ctx, key)

@@ -50,8 +50,8 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 
 	after := ""
 	for {
-		// attempts_chunk returns the lowest and highest message ID of the next eraseScanRows attempts, of any tenant.
-		// Both are NULL if no attempt is left.
+		// attempts_chunk returns the lowest and highest message ID of the topic's next eraseScanRows attempts, of any
+		// tenant. It starts with the IDs that sort above after. Both results are NULL if no attempt is left.
 		var first, last *string
 		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseScanRows}, &first, &last); err != nil {
 			return err
@@ -72,7 +72,8 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 // their number to x.result.Errors. If x.Tenant is set, it deletes only that tenant's attempts.
 //
 // It counts the attempts before it deletes them. A dry run needs only that count, and a range without matches needs no
-// write transaction.
+// write transaction. count_attempts and erase_attempts select the same rows. The delete runs at Read Committed, like
+// the other writes of Erase.
 func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last string) error {
 	args := []any{topic, first, last, x.Tenant}
 

@@ -87,6 +87,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	return s, err
 }
 
+// immediateRetryConfig returns the settings of the retry stage. If an error requests a long delay, that stage normally
+// waits itself. With LongPausesOutside, it returns the error instead, so that the attempts stage applies the delay.
 func (p *plan) immediateRetryConfig() middleware.RetryConfig {
 	attemptsStageDelaysRetry := p.backsOff() && p.onFailure != failTopic
 
@@ -127,10 +129,13 @@ func (h *handler) addSubscriberTxStages(s *pipeline.Stages) {
 	h.subscriberTx.OnUse = h.joinOrHalt
 	h.subscriberTx.OnMissing = h.warnOfMissingSubscriberTx
 
+	// To join is to run in the subscriber's transaction. If that transaction is rolled back, only an ack makes the
+	// subscriber redeliver the message in a new one; see [middleware.Abandoned].
 	if h.mayJoin() {
 		s.AckAfterJoinedRollback = middleware.Abandoned
 	}
 
+	// This stage watches whether the handler uses the subscriber's transaction, which arrives in the message's context.
 	contextMayCarryTx := !p.transport.LacksForeignContextValues
 	if p.hasInbox && contextMayCarryTx {
 		s.SubscriberTx = &h.subscriberTx
@@ -156,8 +161,7 @@ func (h *handler) addAttemptsStages(s *pipeline.Stages) {
 // inbox, every redelivery would then commit the handler's writes again.
 //
 // detectUnpublishableOutput adds a stage to h.stages that detects this, and can wrap *decorated, the publisher that
-// Watermill calls; see [deferredPublisher]. In the cases below, Application.None means that the application has added
-// no middleware.
+// Watermill calls; see [deferredPublisher].
 func (h *handler) detectUnpublishableOutput(decorated *message.Publisher) {
 	p := &h.plan
 	s := &h.stages
@@ -274,11 +278,12 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	}
 
 	// A message passes its stages first, and then waits for its batch to fill. The checks that must run directly
-	// before and after the handler therefore wrap fn here.
+	// before and after the handler therefore wrap fn here: one for a pause, and one for a use of the subscriber's
+	// transaction that has interrupted the delivery. A batch is never empty.
 	checked := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
-			// This error leaves through the batch function, like the application's errors. Excuse marks it as the
-			// library's, so that a pause does not count as a failed attempt.
+			// This error leaves through the batch function, like the application's errors. Mark it as the library's,
+			// so that a pause does not count as a failed attempt.
 			return nil, pipeline.MarkAsLibraryError(err)
 		}
 
@@ -288,7 +293,8 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 
 		produced, err := fn(ctx, messages)
 
-		// fn may have used the subscriber's transaction of any message. That error replaces fn's own.
+		// fn may have used the subscriber's transaction of any message. fn may also have ignored the resulting
+		// error, so txErr replaces its result, which keeps the batch from committing.
 		for _, msg := range messages {
 			if txErr := h.subscriberTx.Interruption(msg.Context()); txErr != nil {
 				err = txErr

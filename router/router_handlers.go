@@ -135,8 +135,8 @@ func (r *Router) AddBatchHandler(
 // A handler that fails to start is not retried. It can be added again after
 // [message.Handler.Stopped].
 func (r *Router) RunHandlers(ctx context.Context) (err error) {
-	// closeEmbedded holds r.addHandlerMu while it skips the unstarted handlers. The lock waits for that to finish, so
-	// that r.handlerSkipped is up to date below.
+	// At shutdown, closeEmbedded holds r.addHandlerMu while it skips the unstarted handlers. Taking the lock waits until
+	// it has finished, so that r.handlerSkipped is up to date below.
 	r.addHandlerMu.Lock()
 	embeddedIsClosing := r.skipUnstarted.Load()
 	r.addHandlerMu.Unlock()
@@ -234,8 +234,8 @@ func (r *Router) addRunningHandler(h *handler) error {
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}
 
-		// Records marks a Kafka subscriber, and recordSource identifies its topic and consumer group. Kafka would
-		// divide the partitions between the two handlers.
+		// OrdersRecordsByKey marks a Kafka subscriber, and recordSource identifies its topic and consumer group. Kafka
+		// would divide the partitions between the two handlers.
 		if p.transport.OrdersRecordsByKey && other.plan.spec.recordSource == p.spec.recordSource {
 			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
 				other.plan.spec.name, p.spec.name, p.spec.recordSource)
@@ -254,7 +254,8 @@ func (r *Router) removeRunningHandler(h *handler) {
 	delete(r.handlers, h)
 }
 
-// consumerNames returns the consumers that have an inbox and an open subscription.
+// consumerNames returns the sorted, distinct consumers that have an inbox and an open subscription. It uses plan.name,
+// because for an inbox subscriber that is the consumer of the stored rows.
 func (r *Router) consumerNames() (names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

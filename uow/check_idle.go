@@ -24,7 +24,7 @@ type idleChurnDetector struct {
 
 	mu              sync.Mutex
 	sampledAt       time.Time // time of the last sample
-	txCountAtSample int64     // begun at that time
+	txCountAtSample int64     // txCount at that time
 	closedAtSample  int64     // the pool's MaxIdleClosed at that time
 	wastefulPeriods int       // consecutive periods above the thresholds
 	hasWarned       bool

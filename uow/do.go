@@ -14,8 +14,8 @@ import (
 // This file has the life of a transaction that Do begins: begin, run the callback, then commit or roll back.
 //
 // A transaction has a session only if its pool has an ambient database, through which several goroutines can share it;
-// see session.go. The calls on t.session() do nothing without one. Check waits for a running statement, and reports
-// whether the transaction may commit. WithConflict and Explain add to an error the failure that the session has
+// see session.go. The calls on t.session() do nothing without one. FinishCallback waits for a running statement, and
+// reports whether the transaction may commit. WithConflict and Explain add to an error the failure that the session has
 // recorded, which the callback may have dropped.
 //
 // A slot is a handler's share of the pool. The pool's gate limits the slots, so that connections stay free for other
@@ -83,7 +83,8 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	}
 }
 
-// doNested runs a nested Do in a savepoint of t. Only the option [At] applies, and it can only be checked.
+// doNested runs a nested Do in a savepoint of t. Only the option [At] applies. A savepoint cannot change the isolation
+// level, so doNested only reports a transaction whose level is weaker than the requested one.
 func (t *tx) doNested(ctx context.Context, fn func(context.Context) error, opts []Option) error {
 	var o options
 	for _, opt := range opts {
@@ -110,7 +111,7 @@ func withContextError(ctx context.Context, err error) error {
 
 	// bun's driver sets the deadline on its socket, which can expire before the timer of ctx fires. Wait for that
 	// timer, so that the timeout is not mistaken for a lost connection. Sleep returns as soon as ctx is canceled, so
-	// the second is only an upper limit.
+	// it rarely waits the full second. If ctx.Done is nil, ctx is never canceled and there is no timer to wait for.
 	deadline, hasDeadline := ctx.Deadline()
 	pastDeadline := hasDeadline && time.Until(deadline) <= 0
 	awaitsTimer := pastDeadline && ctx.Done() != nil
@@ -137,7 +138,7 @@ type ownTx struct {
 	usesOverflowConn bool // the connection is outside the pool
 }
 
-// newTx returns the state for one attempt of Do. lostAt is the call site of a Do that lacks the context of its
+// newTx returns the state for one attempt of Do. lostContextSite is the call site of a Do that lacks the context of its
 // enclosing unit of work, or "". An ambient database rejects the calls in such a transaction.
 func (w *UnitOfWork) newTx(opts []Option, lostContextSite string) *ownTx {
 	t := new(ownTx)
@@ -164,9 +165,10 @@ func (t *ownTx) runAttempt(ctx context.Context, fn func(context.Context) error) 
 		}
 
 		if inCallback { // fn has panicked or called runtime.Goexit
-			_ = t.session().FinishCallback(endSession)
+			// The panic takes precedence over the errors of both calls.
 			var noCause error
-			_ = t.abort(ctx, noCause) // the panic takes precedence over a rollback error
+			_ = t.session().FinishCallback(endSession)
+			_ = t.abort(ctx, noCause)
 		}
 	}()
 
@@ -200,7 +202,7 @@ func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 			return err
 		}
 		t.poolSlot = request
-		t.handlerRequest = request
+		t.handlerRequest = request // identifies the handler in warnings about this transaction
 
 		// The driver must not receive the request itself. A hook of the driver, such as a tracer, may pass its context
 		// to another Do. That Do would see a Request, and wait for a second slot as if it began a handler's
@@ -220,7 +222,7 @@ func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 
 // commitOrAbort commits or rolls back. err is the result of Do's function.
 func (t *ownTx) commitOrAbort(ctx context.Context, err error) error {
-	// Check comes first, because it waits for a statement that another goroutine is still running.
+	// FinishCallback comes first, because it waits for a statement that another goroutine is still running.
 	// That statement can still give a reason not to commit.
 	sessionErr := t.session().FinishCallback(endSession)
 
@@ -237,7 +239,7 @@ func (t *ownTx) commitOrAbort(ctx context.Context, err error) error {
 // reasonNotToCommit returns why the transaction must roll back although Do's function has succeeded, or nil. The
 // function may have ignored an error. brokenErr records a failed BEGIN or a failed rollback to a savepoint, and
 // partialStatementErr a store operation of which only some SQL statements were applied. sessionErr is the result of the
-// session's Check.
+// session's FinishCallback.
 func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
 	if t.brokenErr != nil {
 		return t.brokenErr
@@ -324,6 +326,7 @@ func (t *tx) resolveEndedByCallback(ctx context.Context, cause error) error {
 		return errors.Join(cause, errEndedByCallback)
 	}
 
+	// confirmCommit must run outside the transaction that has ended, and even if ctx is canceled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(Detach(ctx)), cleanupTimeout)
 	defer cancel()
 

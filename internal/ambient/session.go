@@ -90,7 +90,7 @@ func (s *Session) wakeSavepointWaiters() {
 
 // WithConnLock calls fn with the connection locked, without checking whether the transaction can continue, and without
 // making open rows free the connection. Package uow uses it to guard its own state of the transaction, and to get the
-// driver's transaction. s is nil for a transaction without a session; Exclusive then only calls fn.
+// driver's transaction. s is nil for a transaction without a session; WithConnLock then only calls fn.
 func (s *Session) WithConnLock(fn func()) {
 	if s != nil {
 		s.connLock <- struct{}{}
@@ -133,8 +133,8 @@ func (s *Session) WithConflict(err error) error {
 
 // WithIdleConn calls fn, which sends no statement, while no other code uses the connection.
 //
-// Rows that were read into memory are decoded through it, because pgx's type map belongs to the connection and is not
-// safe for concurrent use. Borrow first makes any open result free the connection.
+// Rows that were read into memory are decoded in such an fn, because pgx's type map belongs to the connection and is
+// not safe for concurrent use. WithIdleConn first makes any open result free the connection.
 func (s *Session) WithIdleConn(fn func() error) error {
 	s.connLock <- struct{}{}
 	defer s.unlockConn()
@@ -162,8 +162,7 @@ func (s *Session) freeConnection(ctx context.Context) error {
 	}
 
 	// Yield reads the remaining rows of an earlier query, and records any failure in abortedBy with the current call
-	// site. That site belongs to the call that needs the connection, not to the failed query, so the text is reworded
-	// to say so.
+	// site. That site belongs to the call that needs the connection, so it must not be reported as the failed query's.
 	if after := s.abortedBy.Load(); after != before {
 		s.abortedBy.Store(&abortingStatement{err: after.err, site: "a query whose rows were still open at " + after.site})
 	}
@@ -178,7 +177,7 @@ func (s *Session) failPermanently(err error) error {
 	return s.failUntilRollback(err, noSavepoint)
 }
 
-// failUntilRollback makes the session rollback-only, and returns err. The last argument is the savepoint whose rollback
+// failUntilRollback makes the session rollback-only, and returns err. clearedBy is the savepoint whose rollback
 // clears the error, or nil if none does. The session retains only its first error. If a second one concerns another
 // savepoint, the first becomes permanent, because removing it would lose the second.
 func (s *Session) failUntilRollback(err error, clearedBy *Savepoint) error {
@@ -191,12 +190,12 @@ func (s *Session) failUntilRollback(err error, clearedBy *Savepoint) error {
 	return err
 }
 
-// FinishCallback is called when a handler or callback has returned. It waits for the running statement, and returns an error if
-// the transaction must not commit, for example because a savepoint is still open. Like a statement, it first frees the
-// connection and rolls back the canceled savepoints.
+// FinishCallback is called when a handler or callback has returned. It waits for the running statement, and returns an
+// error if the transaction must not commit, for example because a savepoint is still open. Like a statement, it first
+// frees the connection and rolls back the canceled savepoints. It returns nil if s is nil or has already ended.
 //
-// If last is set, Check also ends the session, so later calls fail. It is unset if the transaction continues after the
-// callback, as a shared one does. Check returns nil if s is nil or has already ended.
+// If last is set, FinishCallback also ends the session, so later calls fail. last is false if the transaction continues
+// after the callback, as a shared one does.
 func (s *Session) FinishCallback(last bool) error {
 	if s == nil {
 		return nil
@@ -215,7 +214,7 @@ func (s *Session) FinishCallback(last bool) error {
 	}
 
 	s.ended = last
-	s.wakeSavepointWaiters()
+	s.wakeSavepointWaiters() // so that the waiting calls notice if the session has ended
 	return err
 }
 

@@ -69,7 +69,7 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 	q.rescuer = transport.OfferRescue(ctx)
 	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)
 
-	// If the application has not chosen the limit, the router need not count messages from the inbox toward it.
+	// The router makes messages from the inbox share the in-flight limit only if the application has chosen that limit.
 	if !s.hasExplicitLimit {
 		transport.ReportDefaultInFlight(ctx)
 	}
@@ -91,7 +91,8 @@ func (q *subscription) deliversOneAtATime() bool { return cap(q.slots) == 1 }
 // It returns neither a consumer nor an error if such a message closes the dedicated connection too. Subscribe then
 // succeeds, and [subscription.run] keeps retrying.
 func (q *subscription) startFirstConsumer() (*consumer, error) {
-	// The error of an interrupted call need not show why the connection was lost, so compare the counts instead.
+	// The error of newConsumer need not show why the connection was lost. The connection counts how often an
+	// undecodable message has closed it, so compare that count before and after the call.
 	lossesBefore := q.connection.awaitUndecodableLossCount()
 	first, err := q.newConsumer(q.ctx)
 	if err == nil {
@@ -120,8 +121,8 @@ func (q *subscription) startFirstConsumer() (*consumer, error) {
 }
 
 // idleUntilEnd replaces run if the router's startup is about to fail. It consumes nothing, and tells the router not
-// to wait for a scan. When the subscription ends, it cleans up and closes the Go channel that Subscribe has
-// returned.
+// to wait for a scan. When the subscription ends, it cleans up, closes the Go channel that Subscribe has returned, and
+// ends the operation that Subscribe has added to subscriber.operations.
 func (q *subscription) idleUntilEnd() {
 	defer q.subscriber.operations.Done()
 	q.endScan()
@@ -153,7 +154,7 @@ func (q *subscription) run(c *consumer) {
 	for c != nil {
 		began := time.Now()
 		stopReason := c.run()
-		if stopReason == nil {
+		if stopReason == nil { // the subscription has ended
 			return
 		}
 
@@ -175,9 +176,9 @@ func (q *subscription) run(c *consumer) {
 		if isUndecodable(stopReason) {
 			q.isolateUndecodable(stopReason)
 		} else {
-			// If the subscription has a dedicated connection and has lost it, it must reconnect anyway, and returns to
-			// the shared connection. It stays isolated while it fetches messages one at a time, because its queue may
-			// still hold the undecodable message.
+			// A subscription that has lost its dedicated connection must reconnect anyway, so it returns to the shared
+			// connection. It does not return while single fetches are left, because its queue may still hold the
+			// undecodable message.
 			if q.singleFetchesLeft == 0 && q.connection.isLost() {
 				q.closeDedicatedConnection()
 			}

@@ -25,14 +25,14 @@ import (
 // queue can take it back and count one delivery for it.
 const prefetchFillTimeout = time.Second
 
-// errReplaceChannel ends a consumer that must stop receiving but may not be canceled: for a pause, or to restore its
-// prefetch count. It also follows a close in closeChannelIfPaused. A new consumer replaces it immediately.
+// errReplaceChannel is the stop reason of a consumer that closes its channel on purpose: for a pause, or to restore its
+// prefetch count. A new consumer replaces that consumer immediately.
 var errReplaceChannel = errors.New("rabbitmq: the subscription is suspended")
 
 // queueRetainsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
 //
-// The result becomes Suspension.Safe, which tells the router whether stopping the consumer during a pause could
-// lose messages.
+// The result becomes Suspension.RetainsBacklog, which tells the router that stopping the consumer during a pause
+// loses no messages.
 func (c SubscriberConfig) queueRetainsBacklog() bool {
 	has := func(argument string) bool { return c.Queue.Arguments[argument] != nil }
 
@@ -159,7 +159,8 @@ func (c *consumer) cancelBeforeAckIfPaused() {
 }
 
 // closeChannelIfPaused closes the channel of an ordered consumer if the handler is paused, and
-// reports whether it did. That requeues the unhandled message and cancels the consumer atomically.
+// reports whether it did. The close requeues the unhandled message and cancels the consumer atomically, so a standby
+// cannot overtake that message.
 func (c *consumer) closeChannelIfPaused() bool {
 	if !c.deliversOneAtATime() || !c.suspension.Active() {
 		return false
@@ -171,7 +172,7 @@ func (c *consumer) closeChannelIfPaused() bool {
 	// Set the flag before the close, so that whyDeliveriesEnded returns errReplaceChannel instead of a lost channel.
 	c.closedForPause.Store(true)
 	c.reportReplacingChannel()
-	_ = c.channel.Close()
+	_ = c.channel.Close() // the channel is unusable afterwards, even if Close fails
 	return true
 }
 

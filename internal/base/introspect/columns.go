@@ -50,7 +50,8 @@ func IsStandardDestination(dest any) bool {
 	}
 }
 
-// DriverRows returns the driver's rows in a *sql.Rows. The field never changes, even when the rows are closed.
+// DriverRows returns the driver's rows, which a *sql.Rows holds in its private field rowsi. That field never changes,
+// even when the rows are closed.
 func DriverRows(rows any) (driver.Rows, error) {
 	r := newFieldReader(rows)
 	inner := fieldAs[driver.Rows](r, "rowsi")

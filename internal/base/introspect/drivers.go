@@ -91,7 +91,7 @@ func DriverOfConn(conn any) *Driver {
 }
 
 // RespellRemedy adapts a remedy, the advice in a warning or an error, to this driver. SQLite's drivers spell their
-// connection parameters differently. The remedy must use the spelling of modernc.org/sqlite, which Spell replaces.
+// connection parameters differently. The remedy must use the spelling of modernc.org/sqlite.
 func (d *Driver) RespellRemedy(remedy string) string {
 	if d.parameterReplacer == nil {
 		return remedy
@@ -116,7 +116,8 @@ func unwrapDriver[I any](v any) (_ *Driver, inner any) {
 	return otherDriver, nil
 }
 
-// firstField returns the first I in the fields of wrapper, or nil.
+// firstField returns the value of wrapper's first field whose type implements I. It returns nil if there is no such
+// field, or if that field is nil.
 func firstField[I any](wrapper any) any {
 	for _, field := range structFields(wrapper) {
 		if field.Type().Implements(reflect.TypeFor[I]()) {

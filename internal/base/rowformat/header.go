@@ -80,7 +80,7 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 // metadata, and queue is the row's consumer column. Decode modifies msg in place.
 func Decode(queue string, msg *message.Message) Origin {
 	encoded, found := msg.Metadata[headerKey]
-	if !found {
+	if !found { // without a usable header, only the queue shows the origin: a retry queue holds a broker's messages
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
 
@@ -139,8 +139,8 @@ func Decode(queue string, msg *message.Message) Origin {
 // queue. Otherwise it returns "".
 //
 // Accept rejects such a message, because Decode would let that entry replace the message's UUID, metadata and origin.
-// Later in the same call, package outboxstore uses ReservedEntry to recognize a message to which the inbox itself has
-// added the header.
+// After that check, such an entry can only be the inbox's own header. Package outboxstore therefore uses ReservedEntry
+// to recognize a message that the inbox has already validated.
 func ReservedEntry(queue string, msg *message.Message) string {
 	encoded, found := msg.Metadata[headerKey]
 	if !found {

@@ -12,6 +12,8 @@ import (
 func ObservePausedTopics(provider metric.MeterProvider, list func(context.Context) ([]string, error)) (stop func()) {
 	const noLabel = ""
 	m := newMeter(provider, noLabel)
+
+	// Creating an instrument fails only for an invalid name, and still returns a usable instrument.
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
 		metric.WithDescription("1 for each paused topic or topic prefix. Other topics have no value."))
 
@@ -37,6 +39,7 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	ctx, cancel := context.WithCancel(context.Background())
 	cache := &queryCache[map[string]bool]{ctx: ctx, query: listSeries}
 
+	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for topic := range cache.getOrRefresh(ctx) {
 			o.ObserveInt64(paused, 1, m.attributes(attribute.String("topic", topic)))
@@ -45,6 +48,7 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	}, paused)
 
 	return func() {
+		// Unregister first, so that no collection starts another query. stop cannot report an error.
 		_ = registration.Unregister()
 		cancel()
 		cache.waitForQuery()

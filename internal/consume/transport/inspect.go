@@ -18,7 +18,8 @@ import (
 //
 // A subscriber and its wrappers form a list of layers, outermost first. A depth is an index in that list, so a depth
 // above 0 means that a wrapper could change the behavior of that layer. A depth of -1 refers to no layer: either no
-// subscriber was recognized, or a property comes from the application's configuration.
+// subscriber was recognized, or a property comes from the application's configuration. A stated property whose value
+// is 0 was not stated.
 
 // Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
 // subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
@@ -64,7 +65,8 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 		subscriptions = 0
 	}
 
-	// A subscriber with the method InOrder is assumed to hold a delivery as long as that of package rabbitmq can.
+	// Package rabbitmq's subscriber has the method InOrder. Any subscriber with that method gets the same default for
+	// how long a delivery may stay unacked.
 	if _, ok := firstImplementing[interface{ InOrder() bool }](layers); ok {
 		t.HoldLimit = cmp.Or(t.HoldLimit, longHoldLimit)
 	}
@@ -88,8 +90,9 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 // unrecognizedDepth is the depth of a subscriber that has no entry in knownTraits.
 const unrecognizedDepth = -1
 
-// defaultTraits returns the default traits of the outermost known subscriber, and its depth. If only a name has
-// revealed the subscriber, the depth is len(layers) or more, so it counts as wrapped and must not be used as an index.
+// defaultTraits returns the default traits of the outermost known subscriber, and its depth. If no layer has a known
+// type, candidateNames can still supply a known name. The depth is then len(layers) or more, so the subscriber counts as
+// wrapped, and the depth must not be used as an index.
 func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth int) {
 	// A subscriber that embeds Described states all its properties, so it gets no defaults, whatever its name.
 	if d, ok := firstImplementing[interface{ described() message.Subscriber }](layers); ok {
@@ -120,8 +123,10 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 			t.OrdersMessageGroups = true
 		}
 
-		// EmptyMessagesAreReal and the default HoldLimit apply only if no wrapper can change the subscriber's behavior.
 		t.KnownOnlyByName = depth >= len(layers)
+
+		// EmptyMessagesAreReal and the default HoldLimit apply only if no wrapper can change the subscriber's behavior.
+		// Watermill's AMQP subscriber is the exception, because a closing AMQP channel yields empty deliveries.
 		if t.behavesUnwrapped(layers, depth) {
 			t.EmptyMessagesAreReal = name != amqpName
 			t.HoldLimit = cmp.Or(t.HoldLimit, ShortHoldLimit)
@@ -133,7 +138,8 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 		}
 	}
 
-	// The outermost layer decides what the contexts of the messages can contain.
+	// The outermost layer decides what the contexts of the messages can contain. This library's RabbitMQ and inbox
+	// subscribers put no foreign value, such as a transaction of watermill-sql, in them.
 	if len(layers) > 0 {
 		outer := introspect.TransportName(layers[0])
 		t.LacksForeignContextValues = isRabbitMQ(layers[0]) || outer == inboxName
@@ -202,7 +208,8 @@ func knownTraitsKey(s message.Subscriber) string {
 // setOrdering applies a stated ordering and the effect of wrappers. depth is that of the recognized subscriber, and
 // subscriptions is the number that [Parallel] opens, or 0.
 func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscriptions int) {
-	// brokerOrders is true if the broker keeps the order even across several subscriptions.
+	// brokerOrders is true if the broker keeps the order even across several subscriptions. A type whose default is
+	// Ordered counts as such.
 	brokerOrders := t.Ordering == Ordered
 
 	// A stated ordering replaces the default. It starts as Ordered, and the switch below corrects that for Unordered.
@@ -260,12 +267,15 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	if limit := s.inFlight; limit.value > 0 {
 		t.InFlight = limit.value
+
+		// With DeclaresInFlight, the router can make stored messages share this limit. For watermill-sql
+		// (DeliversSerially), only a limit from the method InFlight counts as declared.
 		t.DeclaresInFlight = !t.DeliversSerially || limit.fromMethod
 		t.WrapsInFlight = limit.depth > 0
 
-		// A limit above 1 normally means concurrent deliveries. If the limit comes from the method InFlight, Concurrent
-		// stays as setOrdering has derived it from the method InOrder. The limit decides after all if
-		// transport.Properties have replaced InOrder's result.
+		// A limit above 1 normally means concurrent deliveries. The exception is a limit from the method InFlight:
+		// Concurrent then keeps the value that setOrdering has derived from the method InOrder. That exception does not
+		// apply if transport.Properties state the ordering, because they replace InOrder's result.
 		orderingFromProperties := s.ordering.value != 0 && !s.ordering.fromMethod
 		if !limit.fromMethod || orderingFromProperties {
 			t.Concurrent = limit.value > 1

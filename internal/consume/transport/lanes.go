@@ -65,10 +65,10 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 }
 
 // KeyLocks is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
-// The zero value is ready to use, and Lanes is safe for concurrent use.
+// The zero value is ready to use, and is safe for concurrent use.
 //
 // A message with [UnknownKey] may belong to any lane, so it must run alone. It waits in the list deferred until all
-// queues are empty. Later messages wait in that list too, until it has left.
+// queues are empty. Later messages wait in that list too, until the message with UnknownKey has left.
 type KeyLocks struct {
 	mu            sync.Mutex
 	queues        KeyQueues[chan struct{}] // each value is a message's turn from Join; nil if the message never waited
@@ -96,7 +96,7 @@ func (l *KeyLocks) Join(key string) (turn <-chan struct{}, leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// A message with UnknownKey must run alone. Once a message is deferred for that reason, later ones queue behind it.
+	// Once a message is deferred, later ones are deferred too, so that they do not overtake it.
 	mustDefer := len(l.deferred) > 0 || !l.canEnqueue(key)
 	if mustDefer {
 		l.deferred = append(l.deferred, e)

@@ -10,6 +10,7 @@ import (
 // This file supports the case-insensitive search, which compares the folded forms of the search text and a payload.
 // A "character" here is a rune together with the combining marks that follow it, such as "e" and an accent.
 
+// maxCachedCharacters limits the entries of folder.characters.
 const maxCachedCharacters = 8192
 
 // A folder converts text to its folded form, in which texts are equal if they differ only in letter case
@@ -49,8 +50,9 @@ func (f *folder) fold(text []byte) []byte {
 			continue
 		}
 
-		// A rune that starts a character is folded on its own. If a mark follows, the code below replaces
-		// the result. The comparison excludes invalid UTF-8 and the runes that lookup does not cover.
+		// A rune that starts a character is folded on its own. If a mark follows, the next iteration replaces
+		// the result. utf8.RuneError is U+FFFD, so the comparison excludes both invalid UTF-8 and the runes from
+		// U+10000 on, which lookup does not cover.
 		if r, size := utf8.DecodeRune(text[i:]); r < utf8.RuneError {
 			if entry := f.lookup(r); entry.startsCharacter {
 				last = i
@@ -84,8 +86,8 @@ func (f *folder) fold(text []byte) []byte {
 //
 // [Matcher.Locate] needs it to show a match in the original payload, because folding changes lengths.
 func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
-	// The loop advances through both forms: to is the offset in text, and folded the offset in the result. from follows
-	// to until the loop passes start, so it stays at the character that contains start.
+	// The loop advances through both forms: "to" is the offset in text, and "folded" the offset in the folded form.
+	// "from" advances too until the loop passes start, so it ends at the character that contains start.
 	for folded := 0; folded < end && to < len(text); {
 		// ASCII has the same length in both forms.
 		n := min(asciiPrefixLength(text[to:]), end-folded)
@@ -138,7 +140,7 @@ func (f *folder) foldFirstCharacter(text []byte) (folded string, size int) {
 }
 
 func (f *folder) startsCharacterCached(r rune) bool {
-	if r < utf8.RuneError {
+	if r < utf8.RuneError { // below U+FFFD, so lookup covers r
 		return f.lookup(r).startsCharacter
 	}
 	return startsCharacter(r)

@@ -33,8 +33,9 @@ func (r *Runner) RowWithoutTx(ctx context.Context, name string, args []any, dest
 	return sqlrows.First(rows, dest...)
 }
 
-// queryWithoutTx runs a statement outside any transaction. For [NoStatement], the name of a statement that the dialect lacks,
-// it returns [errors.ErrUnsupported] instead of no rows, so that [Runner.RetryInTx] runs the caller's alternative.
+// queryWithoutTx runs a statement outside any transaction. name is [NoStatement] if the dialect lacks the statement.
+// The result is then [errors.ErrUnsupported] instead of no rows, so that [Runner.RetryInTx] runs the caller's
+// alternative.
 func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (uow.Rows, error) {
 	if r.err != nil {
 		return nil, r.err
@@ -64,7 +65,7 @@ func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any,
 		query += "\n/* " + label + " */"
 	}
 
-	// Separate hides any transaction in ctx, and marks the write as deliberately outside one.
+	// Look runs the statement without a transaction, so the server commits the write immediately.
 	rows, err := r.work.Look(txmark.OutsideTransaction(ctx), query, args...)
 	if err != nil {
 		return err
@@ -73,7 +74,7 @@ func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any,
 	return sqlrows.Each(rows, fn)
 }
 
-// A Rule selects the errors after which a read without a transaction is repeated in a transaction.
+// A RetryRule selects the errors after which a read without a transaction is repeated in a transaction.
 type RetryRule int
 
 const (
@@ -84,9 +85,9 @@ const (
 	IfFailed
 )
 
-// RetryInTx completes a call of EachWithoutTx or RowWithoutTx, whose result is err. If rule selects that error, Fallback calls
-// readInTx, which must repeat the read in a transaction, and returns its result. Otherwise it returns err. The
-// failed read may have delivered some rows, which the repetition must discard.
+// RetryInTx completes a call of EachWithoutTx or RowWithoutTx, whose result is err. If rule selects that error,
+// RetryInTx calls readInTx, which must repeat the read in a transaction, and returns its result. Otherwise it returns
+// err. The failed read may have delivered some rows, which the repetition must discard.
 func (r *Runner) RetryInTx(rule RetryRule, err error, readInTx func() error) error {
 	if err == nil {
 		return nil

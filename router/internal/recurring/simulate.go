@@ -8,8 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Simulate returns a function that sends the ticks that are due at a test's time, and returns the next tick. The
-// schedule starts at the time of the first call.
+// Simulate returns a function that sends the ticks that are due at now, a test's time, and returns the time of the next
+// tick. The schedule starts at the time of the first call.
 //
 // A test's clock runs ahead of the database's, and later tests may reuse the database. Simulate therefore keeps the
 // progress in memory, and uses message IDs that no other simulation uses. It works on a copy of the schedule, so the

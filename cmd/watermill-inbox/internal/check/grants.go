@@ -12,7 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// optionalGrants returns the statements that grant the privileges on the optional tables, except absent.
+// optionalGrants returns the statements that grant the privileges on the optional tables, except those named in
+// absent.
 func optionalGrants(db *database.DB, absent []string) []string {
 	return readWriteGrants(db, optionalTablesExcept(db.Dialect.Names(), absent))
 }
@@ -60,6 +61,7 @@ func scriptWithOptionalGrants(ctx context.Context, db *database.DB, statements [
 func postgresGrantScript(ctx context.Context, db *database.DB) string {
 	names := db.Dialect.Names()
 
+	// The required tables that need INSERT get all four privileges. The version table is only read.
 	var writable, sequenceGrants []string
 	for _, p := range requiredPrivileges(names) {
 		if slices.Contains(p.needed, "INSERT") {
