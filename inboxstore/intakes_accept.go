@@ -182,7 +182,7 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 	if err != nil {
 		return nil, err
 	}
-	if predecessor == nil || predecessor.state != storedDead || !q.isSameMessage(predecessor.origin.Intake) {
+	if predecessor == nil || predecessor.state != storedDead || !q.namesSameIntakeRow(predecessor.origin.Intake) {
 		return nil, nil
 	}
 
@@ -211,7 +211,7 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 func (q intakeQueue) isRedelivery(msg *message.Message, predecessor *record) bool {
 	in := &q.opts.Intake
 	from := predecessor.origin.Intake
-	if !q.opts.AckIfStoredUnchanged || !q.isSameMessage(from) {
+	if !q.opts.AckIfStoredUnchanged || !q.namesSameIntakeRow(from) {
 		return false
 	}
 
@@ -251,7 +251,7 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 	}
 
 	matchedByKey := from != nil && id != msg.UUID
-	if matchedByKey || q.isSameMessage(from) {
+	if matchedByKey || q.namesSameIntakeRow(from) {
 		r.Conflict = false
 	}
 
@@ -288,7 +288,7 @@ func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string,
 
 	// If the original still has its inbox row in the intake, it is not leaving. That check is skipped if this delivery
 	// has the same ID in the same intake: it has inserted that row itself, so the original's was gone.
-	if !q.isSameMessage(from) {
+	if !q.namesSameIntakeRow(from) {
 		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID})
 		if err != nil {
 			return wrap("accept", err)
@@ -335,8 +335,8 @@ func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
 	return other.Consumer == q.opts.Intake.Consumer || former == other.Consumer
 }
 
-// isSameMessage reports whether other, which may be nil, names the inbox row of this delivery.
-func (q intakeQueue) isSameMessage(other *rowformat.Intake) bool {
+// namesSameIntakeRow reports whether other, which may be nil, names the inbox row of this delivery.
+func (q intakeQueue) namesSameIntakeRow(other *rowformat.Intake) bool {
 	return other.HasRow() && q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
 }
 

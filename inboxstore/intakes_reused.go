@@ -67,9 +67,9 @@ func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
 }
 
 // supersedes reports whether msg is a different message with the ID of known, a dead message from the same intake.
-// known may be nil. isSameMessage compares only the intake and the ID.
+// known may be nil. namesSameIntakeRow compares only the intake and the ID.
 func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
-	if known == nil || known.state != storedDead || !q.isSameMessage(known.origin.Intake) {
+	if known == nil || known.state != storedDead || !q.namesSameIntakeRow(known.origin.Intake) {
 		return false
 	}
 

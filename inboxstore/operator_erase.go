@@ -28,7 +28,7 @@ import (
 //     message that may be such a copy, without proof, is not erased but reported as unverified.
 //   - A "reused-" row holds a different payload that arrived with the ID of another message.
 //   - An "ID#DIGEST" row holds a message under its ID plus a digest, because sharing a row could lose a message.
-//     eraseCopies and copyIDPattern concern these rows, not the copies of sources.
+//     eraseDigestRows and digestIDPattern concern these rows, not the copies of sources.
 
 // Erasure is the argument of [Store.Erase]. The alias is for programs in which a variable named
 // inbox hides the package.
@@ -269,7 +269,7 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 		}
 	}
 
-	if err := r.eraseCopies(ctx); err != nil {
+	if err := r.eraseDigestRows(ctx); err != nil {
 		return err
 	}
 
@@ -301,9 +301,9 @@ func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 	return nil
 }
 
-// eraseCopies erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
+// eraseDigestRows erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
 // consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
-func (r *eraser) eraseCopies(ctx context.Context) error {
+func (r *eraser) eraseDigestRows(ctx context.Context) error {
 	if r.operator.facts.findCopies == sqlrun.NoStatement { // a custom dialect can lack the statement
 		return nil
 	}
@@ -414,13 +414,13 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 func (r *eraser) noteIfUnattributed(queue, id, metadata string) {
 	m := messageRef{consumer: rowformat.Consumer(queue), id: id}
 	_, origin := rowformat.Parse(queue, id, nil, metadata) // the header is in the metadata, so no payload is needed
-	if mayHaveTenant(origin) && r.isOtherCandidate(m) {
+	if mayHaveTenant(origin) && r.isInConsumerAndNotCaller(m) {
 		r.unattributed[m] = true
 	}
 }
 
-// isOtherCandidate reports whether m has the erasure's consumer, and does not belong to the calling handler.
-func (r *eraser) isOtherCandidate(m messageRef) bool {
+// isInConsumerAndNotCaller reports whether m has the erasure's consumer, and does not belong to the calling handler.
+func (r *eraser) isInConsumerAndNotCaller(m messageRef) bool {
 	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.messages, m)
 }
 
@@ -432,7 +432,7 @@ func (r *eraser) isOtherCandidate(m messageRef) bool {
 func (r *eraser) eraseCandidate(ctx context.Context, m messageRef) error {
 	e := r.erasure
 	isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
-	if r.visited[m] || isMarker || !r.isOtherCandidate(m) {
+	if r.visited[m] || isMarker || !r.isInConsumerAndNotCaller(m) {
 		return nil
 	}
 
@@ -558,7 +558,7 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 	if source := r.sources[id]; source != nil || len(r.sources) == 0 {
 		return source
 	}
-	if match := copyIDPattern.FindStringSubmatch(id); match != nil {
+	if match := digestIDPattern.FindStringSubmatch(id); match != nil {
 		return r.sources[match[1]]
 	}
 	return nil
@@ -640,9 +640,9 @@ func (tx eraseTx) hasSourcePayload(ctx context.Context, source *erasure.Source, 
 	return all, nil
 }
 
-// copyIDPattern matches the ID of an "ID#DIGEST" row. The first group is the ID with which the broker delivered the
+// digestIDPattern matches the ID of an "ID#DIGEST" row. The first group is the ID with which the broker delivered the
 // message.
-var copyIDPattern = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
+var digestIDPattern = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
 // deleteDeliveredAttempts does nothing unless the erasure has an ID of the form "ID#DIGEST". Before the inbox stored
 // the message under that ID, its attempts were recorded under the ID that the broker delivered. They hold error texts,
@@ -652,7 +652,7 @@ var copyIDPattern = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 // attempts are deleted.
 func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 	e := r.erasure
-	match := copyIDPattern.FindStringSubmatch(e.MessageID)
+	match := digestIDPattern.FindStringSubmatch(e.MessageID)
 	if match == nil {
 		return nil
 	}

@@ -41,7 +41,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 			last = row.messageRef
 
 			isProcessed := row.tenant != nil
-			if !isProcessed || r.visited[row.messageRef] || !r.isOtherCandidate(row.messageRef) {
+			if !isProcessed || r.visited[row.messageRef] || !r.isInConsumerAndNotCaller(row.messageRef) {
 				continue
 			}
 

@@ -81,7 +81,7 @@ type record struct {
 
 	// These fields are set only for a new delivery, from the options of its call.
 	idChanges             delivery.IDStability // whether the application's middlewares are known to change message IDs
-	keepPayloads          bool                 // the delivery must not replace a row that has its ID but another payload
+	protectOtherPayload   bool                 // the delivery must not replace a row that has its ID but another payload
 	movedFrom             string               // the ID of a retrying or dead row that this dead row replaces, if any
 	calledDirectly        bool                 // the application has called the store, and cannot choose another ID
 	callerSkipsRetryQueue bool                 // the caller does not deliver the retry queue
@@ -113,7 +113,7 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 		message:               msg,
 		origin:                opts.Origin,
 		idChanges:             opts.IDStability,
-		keepPayloads:          opts.ProtectOtherPayload,
+		protectOtherPayload:   opts.ProtectOtherPayload,
 		calledDirectly:        opts.calledDirectly,
 		callerSkipsRetryQueue: opts.SkipsStored,
 	}
@@ -294,7 +294,7 @@ func (r *record) asCopy() ident.Copy {
 		Key:                 r.key,
 		Message:             r.message,
 		Failed:              r.attempts > 0 || r.lastError.Valid || r.state == storedDead,
-		ProtectOtherPayload: r.keepPayloads,
+		ProtectOtherPayload: r.protectOtherPayload,
 	}
 }
 

@@ -44,7 +44,7 @@ func (r *Router) recordOrDeferName(ctx context.Context, h *handler) error {
 	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
-	h.nameDeferred = !r.warningPolicy.StartupEnded() && h.hasNewName(ctx)
+	h.nameDeferred = !r.warningPolicy.StartupEnded() && h.shouldDeferName(ctx)
 	if h.nameDeferred {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -136,9 +136,9 @@ func (r *Router) hasFormerRows(ctx context.Context, consumer, former string) (bo
 	return slices.Contains(found, true), err
 }
 
-// hasNewName reports whether the recording of the consumer's name must wait for the end of startup: the consumer has a
+// shouldDeferName reports whether the recording of the consumer's name must wait for the end of startup: the consumer has a
 // former name, and may not have run under its current name before.
-func (h *handler) hasNewName(ctx context.Context) bool {
+func (h *handler) shouldDeferName(ctx context.Context) bool {
 	p := &h.plan
 	if p.formerName == "" || p.deliversOtherConsumer() {
 		return false

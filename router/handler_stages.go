@@ -384,12 +384,12 @@ func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 	//   - The router delivers stored messages to this handler (receivesStored). Otherwise, the message would not
 	//     return from the retry queue.
 	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
-		// With closedChannel, a message that would wait unacked moves to the retry queue immediately. Other failures
+		// With alwaysCrowded, a message that would wait unacked moves to the retry queue immediately. Other failures
 		// are still left to the broker: the policy for its messages has no backoff, so they wait only after a
 		// failure of the hook.
 		cfg.Retry = func(msg *message.Message) middleware.RetryPolicy {
 			policy := h.retryPolicy(msg)
-			policy.Crowded = closedChannel
+			policy.Crowded = alwaysCrowded
 			return policy
 		}
 	}

@@ -265,10 +265,10 @@ func (p *plan) nackRemovesMessage() bool { return p.transport.NackRemoves() }
 // unacked or storing it in the retry queue. Otherwise the message is nacked immediately.
 func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
 
-// closedChannel is a closed channel for RetryPolicy.Crowded. It tells the Attempts middleware that other messages are
+// alwaysCrowded is a closed channel for RetryPolicy.Crowded. It tells the Attempts middleware that other messages are
 // always waiting, so a failed message moves to the retry queue immediately instead of staying unacked during its
 // backoff. If the retry queue fails to take the message, the message stays unacked after all.
-var closedChannel = func() chan struct{} {
+var alwaysCrowded = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
@@ -308,10 +308,10 @@ func (p *plan) setRetryPolicies(cfg Config) {
 	withBackoff.Aside = p.onBackoff == failStore
 
 	// The router has chosen the retry queue because later messages need not wait. A failed message that would otherwise
-	// wait unacked, such as one that its handler has nacked, should not block them either. closedChannel moves such a
+	// wait unacked, such as one that its handler has nacked, should not block them either. alwaysCrowded moves such a
 	// message to the retry queue immediately.
 	if withBackoff.Aside && p.retry.Aside == Auto {
-		withBackoff.Crowded = closedChannel
+		withBackoff.Crowded = alwaysCrowded
 	}
 
 	// A message from the broker gets the delays only if it can be held or stored, and if the router can deliver its

@@ -105,7 +105,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 func (s *subscription) addBrokerSettings(p *delivery.Pipeline, msg *message.Message) {
 	traits := &s.plan.transport
 
-	p.Ordering = s.holdFor(msg)
+	p.Ordering = s.orderingPlanFor(msg)
 	p.NearDeliveryLimit = s.needsRescue(msg)
 	p.CancelsAtDeadline = traits.CancelsAtDeadline
 

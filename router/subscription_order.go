@@ -25,15 +25,15 @@ import (
 // Kafka has two subscribers. Package kafka orders by record key (Traits.OrdersRecordsByKey), and watermill-kafka has
 // one message in flight per partition (Traits.Partitioned).
 
-// holdFor returns the ordering plan for msg, a message from the broker. The stages read it to decide whether msg is
-// stored or stays unacked, if it fails or must wait behind a stored message. holdFor can also update s.pausedBacklog.
-func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
+// orderingPlanFor returns the ordering plan for msg, a message from the broker. The stages read it to decide whether msg is
+// stored or stays unacked, if it fails or must wait behind a stored message. orderingPlanFor can also update s.pausedBacklog.
+func (s *subscription) orderingPlanFor(msg *message.Message) delivery.OrderingPlan {
 	if s.plan.transport.OrdersRecordsByKey {
-		return s.recordHold(msg)
+		return s.recordOrderingPlan(msg)
 	}
 
 	p := &s.plan
-	ordering := s.orderedHold(msg)
+	ordering := s.sequentialOrderingPlan(msg)
 	_, ordering.Partitioned = p.transport.Partition(msg.Context())
 	if ordering.Partitioned {
 		// The subscriber is watermill-kafka. In a rolling deployment, a replica that uses package kafka may have stored
@@ -49,7 +49,7 @@ func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 
 	// Without a generated key, later messages may overtake a failed message. They still must not overtake the messages
 	// that a pause has stored in the inbox, which Backlog tracks. A handler with a Joiner is excluded for the reason
-	// that orderedHold gives.
+	// that sequentialOrderingPlan gives.
 	if ordering.DefaultKey == "" && p.spec.cfg.Joiner == nil {
 		ordering.AckDelay = p.ackDelay()
 		ordering.Backlog = s.updatePausedBacklog(msg)
@@ -58,9 +58,9 @@ func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
 	return ordering
 }
 
-// recordHold is holdFor for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka does.
+// recordOrderingPlan is orderingPlanFor for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka does.
 // It logs once if the message's context keeps a failed message from being stored.
-func (s *subscription) recordHold(msg *message.Message) delivery.OrderingPlan {
+func (s *subscription) recordOrderingPlan(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 	record := introspect.RecordIn(msg.Context())
 	ordering := delivery.OrderingPlan{ArrivedAt: delivery.BrokerInfoIn(msg.Context()).ArrivedAt}
@@ -137,7 +137,7 @@ func wholeTopicKey(topic string) string {
 }
 
 // topicKey returns [delivery.OrderingPlan.TopicKey], or "" if the subscription uses no ordering keys. ordered is the
-// result of orderedHold.
+// result of sequentialOrderingPlan.
 //
 // A deployment can add or remove OrderingKey while messages are stored. Some of the topic's messages then have the
 // generated key, and others have the application's keys. The inbox keeps their order by giving all of them the key
@@ -170,7 +170,7 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 	if t := &s.plan.transport; !t.Partitioned && !t.OrdersRecordsByKey {
 		// Without partitions, every message has the same generated key, so an empty message shows it.
 		sample := message.NewMessageWithContext(s.ctx, "", nil)
-		plan.TopicKey = s.plan.topicKey(s.orderedHold(sample))
+		plan.TopicKey = s.plan.topicKey(s.sequentialOrderingPlan(sample))
 	}
 
 	// If stored messages share a concurrency limit with the broker's messages, a delivered message can still wait for a
@@ -217,14 +217,14 @@ func (p *plan) ackDelay() time.Duration {
 	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHoldLimit), transport.ShortHoldLimit)
 }
 
-// orderedHold returns the settings with which a failed message from the broker is stored in the retry
+// sequentialOrderingPlan returns the settings with which a failed message from the broker is stored in the retry
 // queue, and later messages are stored behind it. It returns the zero value if the subscription
 // does not preserve the order in this way.
 //
 // The messages get a generated ordering key, such as "(topic orders, partition 3)". Checking that key costs one query
 // even if no message has failed. The concurrent messages of a handler share that query. The context values of
 // watermill-kafka and OpenTelemetry spans do not prevent storing a message.
-func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
+func (s *subscription) sequentialOrderingPlan(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 
 	// If the subscriber has offered a [transport.Rescue], the router stores the messages that are near the broker's

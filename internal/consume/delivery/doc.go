@@ -5,7 +5,7 @@
 // Start with [Delivery] in delivery.go, then read identity.go for the message's key and result.go for its outcome.
 // The other files each hold what two layers exchange about one subject:
 //
-//   - From a subscriber to the stages: receipt.go for a broker's message, and stored.go for a row of the inbox.
+//   - From a subscriber to the stages: broker_info.go for a broker's message, and stored.go for a row of the inbox.
 //   - From the stages to the inbox store: store.go, queueing.go, lanes.go, intake.go and dead_hook.go.
 //   - From a running handler to the stores that it calls: handling.go, effects.go, tenant.go, correlation.go,
 //     reply.go and options.go.

@@ -32,11 +32,11 @@ type ReuseDetector struct {
 	slots         []idSlot  // allocated on first use
 
 	arrivals uint64 // the number of deliveries so far, which orders them
-	waiters  []*resolveWaiter
+	waiters  []*compareWaiter
 }
 
-// A resolveWaiter counts the deliveries of an ID that were running when [ReuseDetector.AwaitAndCompare] was called.
-type resolveWaiter struct {
+// A compareWaiter counts the deliveries of an ID that were running when [ReuseDetector.AwaitAndCompare] was called.
+type compareWaiter struct {
 	idHash, lastArrival uint64 // deliveries after lastArrival are not counted
 	running             int32
 }
@@ -61,7 +61,7 @@ type TrackedDelivery struct {
 // BeginDelivery records a delivery before its handler runs, because a concurrent duplicate can finish before the
 // handled delivery does. The caller must call EndDelivery.
 func (p *ReuseDetector) BeginDelivery(d *delivery.Delivery) TrackedDelivery {
-	s, canCompare := sightingOf(d)
+	s, canCompare := trackedDeliveryOf(d)
 	if !canCompare {
 		return TrackedDelivery{}
 	}
@@ -93,8 +93,8 @@ func (p *ReuseDetector) BeginDelivery(d *delivery.Delivery) TrackedDelivery {
 	return s
 }
 
-// sightingOf hashes the ID and the content of d. canCompare is false if d has no ID or no original payload.
-func sightingOf(d *delivery.Delivery) (s TrackedDelivery, canCompare bool) {
+// trackedDeliveryOf hashes the ID and the content of d. canCompare is false if d has no ID or no original payload.
+func trackedDeliveryOf(d *delivery.Delivery) (s TrackedDelivery, canCompare bool) {
 	key := d.Entry().Key
 	payload := d.Original.Payload
 
@@ -194,14 +194,14 @@ func (p *ReuseDetector) AwaitAndCompare(s TrackedDelivery) (differs, certain boo
 	// Wait only for the deliveries that have already arrived. A later one finds the inbox row that made s a duplicate,
 	// so it cannot be the handled delivery. Waiting for later ones could also last indefinitely, because deliveries
 	// whose ID a middleware replaces may keep arriving with this ID.
-	w := &resolveWaiter{idHash: s.idHash, lastArrival: p.arrivals, running: slot.running}
+	w := &compareWaiter{idHash: s.idHash, lastArrival: p.arrivals, running: slot.running}
 	p.waiters = append(p.waiters, w)
 
 	for slot.idHash == s.idHash && !slot.handled && w.running > 0 {
 		p.deliveryEnded.Wait()
 	}
 
-	p.waiters = slices.DeleteFunc(p.waiters, func(other *resolveWaiter) bool { return other == w })
+	p.waiters = slices.DeleteFunc(p.waiters, func(other *compareWaiter) bool { return other == w })
 
 	differs = slot.contentHash != s.contentHash
 	certain = slot.idHash == s.idHash && slot.handled

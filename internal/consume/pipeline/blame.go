@@ -44,16 +44,16 @@ func CountAsAttempt(err error) error {
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}
 
-	return blamedError{error: err}
+	return applicationError{error: err}
 }
 
-// blamedError is the mark of [CountAsAttempt]. It wraps an error that the application's code has returned.
-type blamedError struct{ error }
+// applicationError is the mark of [CountAsAttempt]. It wraps an error that the application's code has returned.
+type applicationError struct{ error }
 
-func (b blamedError) Unwrap() error { return b.error }
+func (b applicationError) Unwrap() error { return b.error }
 
 // CountsAsAttempt makes [inbox.Transient] ignore the wrapped error.
-func (blamedError) CountsAsAttempt() {}
+func (applicationError) CountsAsAttempt() {}
 
 // isOpError reports whether err comes from an operation of a unit of work, such as beginning or committing.
 func isOpError(err error) bool {
@@ -64,7 +64,7 @@ func isOpError(err error) bool {
 // IsApplicationError reports whether [CountAsAttempt] has marked an error in err's chain. It is false for the
 // application's ordinary errors, which need no mark. The unit of work uses it to tell a failure of its own transaction,
 // which can mean an outage, from the same error of a call that the handler has made.
-func IsApplicationError(err error) bool { return errors.As(err, new(blamedError)) }
+func IsApplicationError(err error) bool { return errors.As(err, new(applicationError)) }
 
 // MarkAsLibraryError marks a transient error as coming from one of the library's stages. The error can then pass
 // through the application's middlewares without [CountAsAttemptUnlessLibraryError] making it count as an attempt. Any
@@ -73,18 +73,18 @@ func MarkAsLibraryError(err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
 	}
-	return excusedError{error: err}
+	return libraryError{error: err}
 }
 
-// excusedError is the mark of [MarkAsLibraryError]. It wraps a transient error of one of the library's stages.
-type excusedError struct{ error }
+// libraryError is the mark of [MarkAsLibraryError]. It wraps a transient error of one of the library's stages.
+type libraryError struct{ error }
 
-func (e excusedError) Unwrap() error { return e.error }
+func (e libraryError) Unwrap() error { return e.error }
 
 // CountAsAttemptUnlessLibraryError is like [CountAsAttempt], but leaves an error unchanged if [MarkAsLibraryError] has
 // marked it. Use it where an error can come from either the application or an inner stage of the library.
 func CountAsAttemptUnlessLibraryError(err error) error {
-	if err == nil || errors.As(err, new(excusedError)) {
+	if err == nil || errors.As(err, new(libraryError)) {
 		return err
 	}
 	return CountAsAttempt(err)

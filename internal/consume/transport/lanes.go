@@ -74,10 +74,10 @@ type KeyLocks struct {
 	queues        KeyQueues[chan struct{}] // each value is a message's turn from Join; nil if the message never waited
 	queued        int                      // the number of elements in queues
 	hasUnknownKey bool                     // the only element has UnknownKey; meaningless while queued is 0
-	deferred      []*laneEntry             // not yet in queues, because of UnknownKey
+	deferred      []*keyLockEntry          // not yet in queues, because of UnknownKey
 }
 
-type laneEntry struct {
+type keyLockEntry struct {
 	key  string
 	turn KeyEntry[chan struct{}]
 }
@@ -90,7 +90,7 @@ func (l *KeyLocks) Join(key string) (turn <-chan struct{}, leave func()) {
 		return immediateTurn, func() {}
 	}
 
-	e := &laneEntry{key: key}
+	e := &keyLockEntry{key: key}
 	leave = func() { l.leave(e) }
 
 	l.mu.Lock()
@@ -126,14 +126,14 @@ func (l *KeyLocks) canEnqueue(key string) bool {
 
 // enqueue adds e to its queue, and reports whether it is first. l.mu must be held, and canEnqueue must have accepted
 // e's key.
-func (l *KeyLocks) enqueue(e *laneEntry) (first bool) {
+func (l *KeyLocks) enqueue(e *keyLockEntry) (first bool) {
 	l.hasUnknownKey = e.key == UnknownKey
 	l.queued++
 	return l.queues.Push(e.key, &e.turn)
 }
 
 // leave removes e, and gives their turn to the messages that have waited only for it.
-func (l *KeyLocks) leave(e *laneEntry) {
+func (l *KeyLocks) leave(e *keyLockEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

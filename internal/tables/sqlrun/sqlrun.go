@@ -203,7 +203,7 @@ func (r *Runner) InReadTx(ctx context.Context, fn func(context.Context) error) e
 
 // ExecInNewTx is like [Runner.Exec], in a new transaction.
 func (r *Runner) ExecInNewTx(ctx context.Context, name string, args ...any) (n int64, err error) {
-	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
+	err = r.inNewTxUnlessNoStatement(ctx, name, func(ctx context.Context) (err error) {
 		n, err = r.Exec(ctx, name, args...)
 		return err
 	})
@@ -212,15 +212,15 @@ func (r *Runner) ExecInNewTx(ctx context.Context, name string, args ...any) (n i
 
 // RowInReadTx is like [Runner.Row], in a new read-only transaction.
 func (r *Runner) RowInReadTx(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
+	err = r.inNewTxUnlessNoStatement(ctx, name, func(ctx context.Context) (err error) {
 		found, err = r.Row(ctx, name, args, dest...)
 		return err
 	}, uow.ReadOnly())
 	return found, err
 }
 
-// inNewTxUnlessSkip is like [Runner.InNewTx] for one statement. It begins no transaction for [NoStatement].
-func (r *Runner) inNewTxUnlessSkip(
+// inNewTxUnlessNoStatement is like [Runner.InNewTx] for one statement. It begins no transaction for [NoStatement].
+func (r *Runner) inNewTxUnlessNoStatement(
 	ctx context.Context, name string, fn func(context.Context) error, opts ...uow.Option,
 ) error {
 	if name == NoStatement {

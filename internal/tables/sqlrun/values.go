@@ -43,7 +43,7 @@ func All[T any](
 func AllInNewTx[T any](
 	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option,
 ) (all []T, err error) {
-	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
+	err = r.inNewTxUnlessNoStatement(ctx, name, func(ctx context.Context) (err error) {
 		all, err = All(ctx, r, name, args, convert)
 		return err
 	}, opts...)

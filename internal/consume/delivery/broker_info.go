@@ -47,7 +47,7 @@ type Slot interface {
 	Stall() bool
 }
 
-type receiptKey struct{}
+type brokerInfoKey struct{}
 
 // BrokerInfoContext is a message context that carries a BrokerInfo. A subscriber can make it a field of its own state
 // for the delivery, which saves an allocation. It must not change once it is in use.
@@ -58,7 +58,7 @@ type BrokerInfoContext struct {
 
 // Value returns the BrokerInfo for [BrokerInfoIn], and otherwise the parent's values.
 func (c *BrokerInfoContext) Value(key any) any {
-	if key == (receiptKey{}) {
+	if key == (brokerInfoKey{}) {
 		return &c.Info
 	}
 	return c.Context.Value(key)
@@ -71,7 +71,7 @@ func WithBrokerInfo(ctx context.Context, r BrokerInfo) context.Context {
 
 // BrokerInfoIn returns the BrokerInfo of ctx, or the zero value.
 func BrokerInfoIn(ctx context.Context) BrokerInfo {
-	if r, ok := ctx.Value(receiptKey{}).(*BrokerInfo); ok {
+	if r, ok := ctx.Value(brokerInfoKey{}).(*BrokerInfo); ok {
 		return *r
 	}
 	return BrokerInfo{}
