@@ -43,8 +43,8 @@ func (d *memoryDedup) storeID() any { return d }
 // accepted message that is not finished.
 type memoryRow struct {
 	key        inbox.Key
-	ids        []identity // the row's keys in memoryDedup.rows; the message ID comes first
-	recordedAt time.Time
+	ids        []identity      // the row's keys in memoryDedup.rows; the message ID comes first
+	recordedAt time.Time       // when the row was inserted or its message finished; retention is measured from it
 	lockedBy   uow.Conn        // the open transaction that locks the row, or nil
 	unlocked   chan struct{}   // closed when that transaction ends
 	accepted   *memoryAccepted // set for an accepted message

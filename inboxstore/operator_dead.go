@@ -301,8 +301,8 @@ func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed,
 type pageOperation func(ctx context.Context, seqs []int64) (consumers []string, err error)
 
 // changeInPages runs an operation on the given rows, in transactions of at most MaxPage rows, and in the order of their
-// numbers. It returns the consumers whose rows were changed. After an error, the results cover the transactions that
-// have committed, and a consumer can be listed more than once.
+// numbers. It returns the names that operation has returned for the changed rows, which are consumers or queues. After
+// an error, the results cover the transactions that have committed, and a name can be listed more than once.
 func (s *sqlOperator) changeInPages(
 	ctx context.Context,
 	seqs []int64,

@@ -24,6 +24,7 @@ import (
 
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
 // implementation: [inPlaceTransitions], or [copyingTransitions] if the dialect lacks those files.
+// The methods of inPlaceTransitions document what each step changes and returns.
 type transitions interface {
 	findRetryingOrDead(context.Context, *record) (seq int64, state string, err error)
 	compareOrInsert(context.Context, *record, escapeFunc) (*record, ident.Verdict, error)

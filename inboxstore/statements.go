@@ -24,13 +24,13 @@ var sqlFiles = []string{
 
 // Statements whose names in the SQL files do not say what they do. Custom dialects depend on those names.
 const (
-	stmtDeleteInboxRow          = "unstage"
+	stmtDeleteInboxRow          = "unstage" // takes the consumer and the message ID
 	stmtDeleteFailureCount      = "forget"
 	stmtDeleteStoredRow         = "unpostpone" // deletes a message's row from one queue
-	stmtReadInboxState          = "exists"
+	stmtReadInboxState          = "exists"     // takes the consumer and the message ID
 	stmtSetInboxProcessed       = "record"
 	stmtUpsertFailureCount      = "fail"
-	stmtInsertBlocked           = "behind"
+	stmtInsertBlocked           = "behind" // inserts a message into the retry queue, unless that queue has a row with its ID
 	stmtReadKeyHead             = "postponed"
 	stmtDeleteLeasedRetries     = "retried"
 	stmtListQueues              = "consumers"

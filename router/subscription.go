@@ -33,7 +33,7 @@ type subscription struct {
 	storedIn <-chan *message.Message // from the inbox; nil unless plan.receivesStored
 	out      chan *message.Message   // to Watermill, which runs the handler
 
-	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed when that rescue ends.
+	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed by its EndScan.
 	rescueDone      atomic.Pointer[chan struct{}]
 	canStore        bool          // the inbox can store and deliver the broker's messages
 	prepared        chan struct{} // closed once canStore is set

@@ -97,7 +97,8 @@ type Pipeline struct {
 	// messages behind the failed one. It is set only for messages from a broker.
 	Ordering OrderingPlan
 	// NearDeliveryLimit is set if the message must be stored in the inbox before it is handled, because it is
-	// close to the broker's delivery limit.
+	// close to the broker's delivery limit. When a subscription ends, it is also set for the last messages of a
+	// subscriber that cannot requeue them.
 	NearDeliveryLimit bool
 	// AckIfStoredUnchanged is set for a redelivery from a subscriber that orders by key. If the inbox already stores the
 	// unchanged message, the redelivery is acked without running the handler. Later messages may have run since, so

@@ -75,6 +75,8 @@ func validateText(field, text string) error {
 	return nil
 }
 
+// trimIfIgnoringCase removes the outer spaces of text if [Query.IgnoreCase] is set, which selects the lenient
+// comparison. Otherwise the search is exact, so spaces are part of the text.
 func (q Query) trimIfIgnoringCase(text string) string {
 	if q.IgnoreCase {
 		return strings.TrimFunc(text, IsSpace)

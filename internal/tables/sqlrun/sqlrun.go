@@ -186,7 +186,7 @@ func (r *Runner) InNewTx(ctx context.Context, fn func(context.Context) error, op
 }
 
 // InNewTxAllowingScans is like [Runner.InNewTx], but leaves table scans enabled, which saves the round trip for the
-// planner settings. The statements of fn must not depend on those settings.
+// planner settings. The statements of fn must not depend on those settings, unless fn applies them itself.
 func (r *Runner) InNewTxAllowingScans(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
 	if r.err != nil {
 		return r.err
