@@ -17,7 +17,7 @@ type blockedStarts struct {
 	release chan struct{}
 }
 
-func (s *blockedStarts) start(context.Context, *rowClaim) (bool, error) {
+func (s *blockedStarts) startDelivery(context.Context, *rowClaim) (bool, error) {
 	s.calls.Add(1)
 	<-s.release
 	return true, nil

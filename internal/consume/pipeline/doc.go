@@ -4,7 +4,7 @@
 // Start with [Stages] in pipeline.go, which lists the stages. The other files have the stages and rules that are
 // not public middlewares:
 //
-//   - ack.go is the outer stage that acks or nacks. rerun.go decides whether it runs the message again.
+//   - settle.go is the outer stage that acks or nacks. rerun.go decides whether it runs the message again.
 //   - application.go has the stages around the application's middlewares and handler.
 //   - blame.go and verdict.go decide whether a failure counts as an attempt.
 //   - commit.go and uncommitted.go classify the errors between a handler's success and its commit.

@@ -199,7 +199,7 @@ func (t *Traits) behavesUnwrapped(layers []message.Subscriber, depth int) bool {
 
 // knownTraitsKey returns the name under which [knownTraits] would list s.
 func knownTraitsKey(s message.Subscriber) string {
-	if n, ok := s.(namedSubscriber); ok {
+	if n, ok := s.(named); ok {
 		return n.name
 	}
 	return introspect.TransportName(s)

@@ -22,15 +22,15 @@ func (Wrapper) transparent() {}
 // NamedSubscriber returns a placeholder for a subscriber of which only the name is known. [Inspect] applies the traits
 // of the subscriber type with that name. Only the String method can be called. middleware.Chain uses the placeholder,
 // because a message's context has only the subscriber's name.
-func NamedSubscriber(name string) message.Subscriber { return namedSubscriber{name: name} }
+func NamedSubscriber(name string) message.Subscriber { return named{name: name} }
 
-// namedSubscriber is the result of [NamedSubscriber]. Its Subscriber is nil.
-type namedSubscriber struct {
+// named is the result of [NamedSubscriber]. Its Subscriber is nil. The name of this type appears in log lines.
+type named struct {
 	message.Subscriber
 	name string
 }
 
-func (n namedSubscriber) String() string { return n.name }
+func (n named) String() string { return n.name }
 
 // HiddenSubscriber is like [NamedSubscriber], but [Inspect] treats the result as a wrapper that forwards the name. The
 // router uses it if it learns of a handler only from a message, whose context could name a wrapper as well as the
@@ -38,8 +38,8 @@ func (n namedSubscriber) String() string { return n.name }
 func HiddenSubscriber(name string) message.Subscriber { return hiddenSubscriber{name: name} }
 
 // hiddenSubscriber is the result of [HiddenSubscriber]. It has a separate type, because [knownTraitsKey] takes the name
-// of a namedSubscriber for the subscriber's type.
-type hiddenSubscriber namedSubscriber
+// of a named for the subscriber's type.
+type hiddenSubscriber named
 
 func (h hiddenSubscriber) String() string { return h.name }
 

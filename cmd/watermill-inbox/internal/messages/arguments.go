@@ -82,18 +82,18 @@ func parseTime(flag, text string) (time.Time, error) {
 		flag, output.Clean(text, output.MaxQuoted), problem)
 }
 
-// countedString is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag
+// onceValue is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag
 // keeps only its last value, so "erase --id a --id b" would appear to erase both messages, but erase only b.
-type countedString struct {
+type onceValue struct {
 	value *string
 	uses  int
 }
 
-func (v *countedString) Type() string { return "string" }
+func (v *onceValue) Type() string { return "string" }
 
-func (v *countedString) String() string { return *v.value }
+func (v *onceValue) String() string { return *v.value }
 
-func (v *countedString) Set(value string) error {
+func (v *onceValue) Set(value string) error {
 	*v.value = value
 	v.uses++
 	return nil

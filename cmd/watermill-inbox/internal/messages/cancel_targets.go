@@ -50,7 +50,7 @@ type amendmentSelection struct {
 func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
 	cmd.Flags().Var(
-		&countedString{value: &s.consumerOrTopic},
+		&onceValue{value: &s.consumerOrTopic},
 		b.nameKind,
 		b.nameKind+" of the messages that --id selects; required if an ID has several",
 	)
@@ -58,7 +58,7 @@ func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 
 // parse validates the selection, and sets s.seqs from args.
 func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	nameFlagUses := cmd.Flags().Lookup(b.nameKind).Value.(*countedString).uses
+	nameFlagUses := cmd.Flags().Lookup(b.nameKind).Value.(*onceValue).uses
 	hasNameFlag := nameFlagUses > 0
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:

@@ -93,11 +93,11 @@ are possible copies and messages with an unknown tenant, which the command skips
 	}
 
 	flags := cmd.Flags()
-	flags.Var(&countedString{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
-	flags.Var(&countedString{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
-	flags.Var(&countedString{value: &e.Consumer}, "consumer",
+	flags.Var(&onceValue{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
+	flags.Var(&onceValue{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
+	flags.Var(&onceValue{value: &e.Consumer}, "consumer",
 		"erase only in this inbox consumer, and in --topic if that is set")
-	flags.Var(&countedString{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
+	flags.Var(&onceValue{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
 	flags.BoolVar(&e.DryRun, "dry-run", false, "count the data, and change nothing")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -123,7 +123,7 @@ are possible copies and messages with an unknown tenant, which the command skips
 func describeErasureFlags(cmd *cobra.Command) (string, error) {
 	var selectors []string
 	for _, name := range []string{"id", "tenant", "consumer", "topic"} {
-		value := cmd.Flags().Lookup(name).Value.(*countedString)
+		value := cmd.Flags().Lookup(name).Value.(*onceValue)
 		if value.uses == 0 {
 			continue
 		}

@@ -82,8 +82,8 @@ func describeFilters(cmd *cobra.Command) string {
 		case *searchText:
 			filters = append(filters, fmt.Sprintf("--%s (%s search, text hidden)", flag.Name, searchKind(cmd)))
 
-		// A countedString is a selecting flag of erase, cancel or reschedule, which must not be repeated.
-		case *cli.Filter, *countedString:
+		// A onceValue is a selecting flag of erase, cancel or reschedule, which must not be repeated.
+		case *cli.Filter, *onceValue:
 			// quoteValue quotes strings, so the bare words true and false come only from a boolean flag.
 			switch value := quoteValue(flag); value {
 			case `""`, "false":
