@@ -24,7 +24,7 @@ func (Wrapper) transparent() {}
 // because a message's context has only the subscriber's name.
 func NamedSubscriber(name string) message.Subscriber { return named{name: name} }
 
-// named is the result of [NamedSubscriber]. Its Subscriber is nil. The name of this type appears in log lines.
+// named is the result of [NamedSubscriber]. Its Subscriber is nil.
 type named struct {
 	message.Subscriber
 	name string
@@ -35,13 +35,14 @@ func (n named) String() string { return n.name }
 // HiddenSubscriber is like [NamedSubscriber], but [Inspect] treats the result as a wrapper that forwards the name. The
 // router uses it if it learns of a handler only from a message, whose context could name a wrapper as well as the
 // subscriber itself.
-func HiddenSubscriber(name string) message.Subscriber { return hiddenSubscriber{name: name} }
+func HiddenSubscriber(name string) message.Subscriber { return hidden{name: name} }
 
-// hiddenSubscriber is the result of [HiddenSubscriber]. It has a separate type, because [knownTraitsKey] takes the name
+// hidden is the result of [HiddenSubscriber]. It has a separate type, because [knownTraitsKey] takes the name
+// The name of this type appears in log lines.
 // of a named for the subscriber's type.
-type hiddenSubscriber named
+type hidden named
 
-func (h hiddenSubscriber) String() string { return h.name }
+func (h hidden) String() string { return h.name }
 
 // unwrapLayers unwraps the subscribers, and returns every wrapper and wrapped subscriber that it
 // finds, except this library's wrappers. It also returns the number of subscriptions that
