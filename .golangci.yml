@@ -13,7 +13,7 @@ linters:
     - errorlint # transactions and middlewares wrap errors, so == and type assertions would miss them
     - forbidigo # only internal/base/introspect reads private details
     - gocritic # only for the style rules in tests/e2e/lint
-    - govet
+    - govet # the only run of go vet
     - ineffassign
     - misspell
     - nolintlint # a nolint directive must name its linter and give a reason

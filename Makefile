@@ -60,7 +60,7 @@ test-matrix: ## Test on other Go releases, server versions and clusters; needs m
 	@umask 022 && go run ./tests/internal/gotest -matrix -only '$(value ONLY)' -- -parallel 4 -count=1 -shuffle=on $(TEST_FLAGS)
 
 .PHONY: lint
-lint: $(LINT) ## Run the linters, including the import rules
+lint: $(LINT) ## Run go vet and the other linters, including the import rules
 	$(LINT) run --allow-parallel-runners $(PACKAGES)
 
 # The flags override GOFLAGS, so that the linter is compiled only once.
@@ -82,7 +82,6 @@ verify: api ## Check modules, formatting, generated code and API compatibility
 	.ci/tidy -diff
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:" $$unformatted >&2; exit 1; fi
-	go vet -tags matrix work
 	@if grep -rqs --include='*.go' '^//go:generate' .; then \
 	  before=$$(git status --porcelain; git diff); go generate work || exit 1; \
 	  if [ "$$before" != "$$(git status --porcelain; git diff)" ]; then \
@@ -106,7 +105,7 @@ faults: ## Inject random faults into producers, consumers and servers: SEED=n MI
 bench: ## Benchmark the library against Watermill, River and hand-written code; takes about 40 minutes
 	go run ./tests/bench $(BENCH)
 
-# The check runs in the workspace, so that it shares its builds with go vet, the linter and the tests of .ci/run.
+# The check runs in the workspace, so that it shares its builds with the linter and the tests of .ci/run.
 .PHONY: api
 api: ## Check that programs and modules written for an earlier release still compile; part of verify
 	@for released in tests/compat/testdata/api-*.zip; do \

@@ -53,7 +53,7 @@ WITH_SERVICES := go run ./tests/services/run $(if $(TIMES),-times)
 WITHOUT       := env -u WATERMILL_INBOX_POSTGRES_DSN -u WATERMILL_INBOX_AMQP_URL -u WATERMILL_INBOX_PGBOUNCER_DSN
 WITHOUT       += -u WATERMILL_INBOX_REDIS_URL -u WATERMILL_INBOX_MYSQL_DSN
 
-# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
+# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make lint runs go vet.
 GOTEST     = go run ./tests/internal/gotest -started $$(date +%s) $(if $(TIMES),-times)
 TEST_FLAGS = -vet=off -tags stress -timeout $(TIMEOUT) $(if $(UNCACHED),-count=1)
 
