@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -30,7 +31,8 @@ func Run(t testing.TB, r Router) (stop func()) {
 	running, err := Start(context.WithoutCancel(t.Context()), r)
 	require.NoError(t, err)
 
-	stop = sync.OnceFunc(func() { require.NoError(t, running.Close()) })
+	// OnceFunc would turn the exit of a failed require into a panic.
+	stop = sync.OnceFunc(func() { assert.NoError(t, running.Close()) })
 	t.Cleanup(stop)
 	return stop
 }
