@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -38,7 +39,7 @@ func TestB4_MessageOfAStoreOnAnotherUnitOfWork(t *testing.T) {
 
 	messages, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
-	msg := <-messages
+	msg := testutil.Receive(t, "the accepted message", messages)
 	defer msg.Nack()
 
 	key, delivered := inbox.KeyFrom(msg.Context(), "billing", "a")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -62,5 +63,8 @@ func TestB6_NoTimerOutlivesTheSubscriptions(t *testing.T) {
 		return weak.Make(store)
 	}()
 
-	require.Eventually(t, func() bool { runtime.GC(); return retained.Value() == nil }, 20*time.Second, 10*time.Millisecond)
+	testutil.Eventually(t, "the garbage collection of the store", func() bool {
+		runtime.GC()
+		return retained.Value() == nil
+	}, testutil.Within(20*time.Second), testutil.Every(10*time.Millisecond))
 }

@@ -3,7 +3,6 @@ package middleware_test
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -55,10 +55,12 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 
 			r.AddNoPublisherHandler("billing", "orders", broker, charge)
 			r.AddNoPublisherHandler("billing_waiting", "orders", decorated{waiting}, charge)
-			runRouter(t, r)
+			testutil.Run(t, r)
 
 			require.True(t, broker.deliver(t, "m", ""), "it waits in the inbox")
-			require.Eventually(t, func() bool { return slices.Equal([]string{"m 2 planned failure"}, b.dead(t)) }, wait, time.Millisecond)
+			testutil.EventuallyEqual(t, "the dead message", []string{"m 2 planned failure"}, func() []string {
+				return b.dead(t)
+			})
 
 			fixed.Store(true)
 			dead, err := b.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
@@ -68,12 +70,7 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			_, err = b.store.ReplayDead(t.Context(), dead[0].Seq)
 			require.NoError(t, err)
 
-			select {
-			case id := <-handled:
-				require.Equal(t, "m", id)
-			case <-time.After(wait):
-				require.FailNow(t, "the replayed message did not come")
-			}
+			require.Equal(t, "m", testutil.Receive(t, "the replayed message", handled))
 
 			require.True(t, broker.deliver(t, "m", ""), "a duplicate")
 			b.requireEffects(t, "m")
@@ -100,19 +97,23 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	r.AddMiddleware(chain...)
 	r.AddNoPublisherHandler("any", "billing", accepted, func(msg *message.Message) error { return broker.Publish("charged", msg) })
 	r.AddNoPublisherHandler("audit", "charged", broker, func(*message.Message) error { return nil })
-	runRouter(t, r)
+	testutil.Run(t, r)
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", []byte("{}"))},
 	})
 	require.NoError(t, err)
 
 	for _, consumer := range []string{"audit", "billing"} {
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "the processed inbox row of "+consumer, func() error {
 			ctx, firsts := inbox.WithFirsts(t.Context())
 			seen, err := store.Seen(ctx, inbox.Key{Consumer: consumer, MessageID: "m"})
 			require.NoError(t, err)
-			return seen && !firsts.Of("m").Accepted
-		}, wait, time.Millisecond, consumer)
+
+			if onlyAccepted := firsts.Of("m").Accepted; !seen || onlyAccepted {
+				return fmt.Errorf("seen: %t, only accepted: %t", seen, onlyAccepted)
+			}
+			return nil
+		})
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -88,7 +89,7 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 		s := &source{out: make(chan *message.Message)}
 		r.AddMiddleware(b.fullChain(t, change...)...)
 		r.AddHandler("consumer", "topic", s, "published", published, handler)
-		runRouter(t, r)
+		testutil.Run(t, r)
 		return s
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -134,16 +135,13 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 				result <- err
 			}()
 
-			require.Eventually(t, func() bool { return f.begun.Load() > before }, wait, time.Millisecond)
+			testutil.Eventually(t, "an attempt to begin a transaction", func() bool { return f.begun.Load() > before },
+				testutil.Showing(b.log.String))
 			end(cancel)
 
-			select {
-			case err := <-result:
-				// The error depends on the step at which the cancellation is noticed.
-				require.True(t, errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, context.Canceled), "%v", err)
-			case <-time.After(wait):
-				require.FailNow(t, "still waiting")
-			}
+			// The error depends on the step at which the cancellation is noticed.
+			err := testutil.Receive(t, "the end of the delivery", result)
+			require.True(t, errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, context.Canceled), "%v", err)
 		})
 	}
 }
@@ -267,10 +265,12 @@ func TestA19_StoreThatFailsIsWaitedFor(t *testing.T) {
 		result <- err
 	}()
 
-	require.Eventually(t, func() bool { return b.log.Has("error", "Tables are missing", "no such table") }, wait, time.Millisecond)
+	testutil.Eventually(t, "the log line about the missing table", func() bool {
+		return b.log.Has("error", "Tables are missing", "no such table")
+	}, testutil.Showing(b.log.String))
 	_, err = b.db.Exec(`ALTER TABLE elsewhere RENAME TO inbox_messages`)
 	require.NoError(t, err)
-	require.NoError(t, <-result)
+	require.NoError(t, testutil.Receive(t, "the end of the delivery", result))
 	b.requireEffects(t, "m")
 }
 

@@ -149,9 +149,7 @@ func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 		r.AddNoPublisherHandler(instance, "topic", broker, effect)
 	}
 
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
+	stop := testutil.Run(t, r)
 
 	var want []string
 	for i := range 30 {
@@ -159,8 +157,7 @@ func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 		require.NoError(t, broker.Publish("topic", message.NewMessage(want[i], nil)))
 	}
 
-	require.NoError(t, r.Close())
-	require.NoError(t, <-stopped)
+	stop()
 	require.NoError(t, broker.Close())
 	b.requireEffects(t, want...)
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 30, "watermill_inbox.skipped": 30})
@@ -313,7 +310,7 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 	})...)
 
 	require.True(t, s.deliver(t, "m", ""), "the dead-letter topic has it")
-	letter := <-letters
+	letter := testutil.Receive(t, "the dead letter", letters)
 	letter.Ack()
 	require.Equal(t, "m", letter.UUID)
 	require.LessOrEqual(t, len(letter.Metadata.Get(wm.ReasonForPoisonedKey)), 1024)

@@ -131,7 +131,8 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 
 			for range 3 {
 				before := until()
-				require.Eventually(t, func() bool { return until() > before }, time.Hour, 15*time.Second)
+				testutil.Eventually(t, "a lease that ends after "+before, func() bool { return until() > before },
+					testutil.Within(time.Hour), testutil.Every(15*time.Second), testutil.Showing(until))
 			}
 
 			return msg.Context().Err()
@@ -211,10 +212,7 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 		require.NoError(t, err)
 		s := &source{out: make(chan *message.Message)}
 		r.AddHandler("consumer", "topic", s, "answers", fake.Forbidden(t), handler)
-		stopped := make(chan error, 1)
-		go func() { stopped <- r.Run(context.Background()) }()
-		testutil.AwaitRunning(t, r, stopped)
-		defer func() { require.NoError(t, r.Close()) }()
+		testutil.Run(t, r)
 
 		require.False(t, s.deliver(t, "m1", "{}"))
 		require.Equal(t, []string{"own own"}, sent())
@@ -258,7 +256,7 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 	}))
 
 	for range 2 {
-		msg := <-messages
+		msg := testutil.Receive(t, "a delivery of the accepted message", messages)
 		if _, err := handler(msg); err != nil {
 			require.ErrorIs(t, err, errPlanned)
 			msg.Nack()

@@ -187,14 +187,7 @@ func start(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.
 	s := &source{out: make(chan *message.Message)}
 	r.AddMiddleware(chain...)
 	r.AddNoPublisherHandler("consumer", "topic", s, handler)
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
-
-	t.Cleanup(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-stopped)
-	})
+	testutil.Run(t, r)
 
 	return s
 }

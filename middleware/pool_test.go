@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -93,12 +94,7 @@ func requireResults(t *testing.T, results <-chan error, want error) {
 	t.Helper()
 
 	for range cap(results) {
-		select {
-		case err := <-results:
-			require.ErrorIs(t, err, want)
-		case <-time.After(time.Hour):
-			require.FailNow(t, "a delivery hangs")
-		}
+		require.ErrorIs(t, testutil.Receive(t, "the result of a delivery", results, testutil.Within(time.Hour)), want)
 	}
 }
 

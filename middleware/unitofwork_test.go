@@ -176,7 +176,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	s := &source{out: make(chan *message.Message)}
 	r.AddMiddleware(b.chain(outbox)...) // wrong order: outbox runs outside the transaction
 	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), returns)
-	runRouter(t, r)
+	testutil.Run(t, r)
 
 	stage.err = nil
 	require.False(t, s.deliver(t, "outside", ""), "staged without a transaction")
@@ -186,7 +186,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	s = &source{out: make(chan *message.Message)}
 	r.AddMiddleware(append(b.chain(), outbox)...)
 	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), wm.Timeout(wait)(returns)) // Timeout leaves a canceled context on the message
-	runRouter(t, r)
+	testutil.Run(t, r)
 
 	stage.err = errPlanned
 	require.False(t, s.deliver(t, "m", ""), "what cannot be staged must not be committed")
@@ -228,14 +228,4 @@ func (s *stager) Stage(ctx context.Context, topic string, messages ...*message.M
 	}
 
 	return nil
-}
-
-func runRouter(t *testing.T, r *message.Router) {
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
-	t.Cleanup(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-stopped)
-	})
 }

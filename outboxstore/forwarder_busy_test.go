@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -145,9 +146,10 @@ func TestC6_ManyWaitingRowsHoldUpNobodyElse(t *testing.T) {
 			staged := time.Now()
 			stage(other, "", 1)
 
-			for published := 0; published == 0; _, published = publisher.counts(other) {
-				time.Sleep(10 * time.Millisecond)
-			}
+			testutil.EventuallyEqual(t, "the message of topic "+other, 1, func() int {
+				_, published := publisher.counts(other)
+				return published
+			}, testutil.Every(10*time.Millisecond))
 
 			require.Less(t, time.Since(staged), time.Second)
 			time.Sleep(500 * time.Millisecond)
@@ -249,9 +251,10 @@ func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 		time.Sleep(20 * time.Minute)
 		publisher.set("t", 1)
 
-		for published := 0; published == 0; _, published = publisher.counts("t") {
-			time.Sleep(time.Second)
-		}
+		testutil.EventuallyEqual(t, "the first message", 1, func() int {
+			_, published := publisher.counts("t")
+			return published
+		}, testutil.Within(2*time.Hour), testutil.Every(time.Second))
 
 		time.Sleep(5 * time.Second)
 		publisher.set("t", 1)

@@ -3,6 +3,7 @@ package outboxstore_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -50,6 +52,17 @@ func (c *counting) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]out
 	return claimed, err
 }
 
+// awaitThirdClaim waits until the row that hangs has been claimed three times. Its timeout is shorter than the
+// default lease, so that only the test's short lease can cause the claims.
+func (c *counting) awaitThirdClaim() error {
+	return testutil.Poll("the third claim of the row that hangs", func() error {
+		if claims := c.claims.Load(); claims < 3 {
+			return fmt.Errorf("got %d claims", claims)
+		}
+		return nil
+	}, testutil.Within(20*time.Second))
+}
+
 // C5: a blocked Publish call occupies only one worker, however often the row's lease expires.
 func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 	work := uow.NewMemory()
@@ -67,6 +80,12 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
 	}()
 
+	defer func() {
+		close(publisher.release)
+		cancel()
+		<-stopped
+	}()
+
 	stage := func(id string) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			return source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, nil))
@@ -74,20 +93,12 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 	}
 
 	stage("hang")
-	require.Eventually(t, func() bool { return source.claims.Load() >= 3 }, 20*time.Second, time.Millisecond)
+	require.NoError(t, source.awaitThirdClaim())
 
 	stage("good")
 
-	select {
-	case id := <-publisher.got:
-		require.Equal(t, "good", id)
-	case <-time.After(20 * time.Second):
-		t.Error("the row that hangs holds every worker")
-	}
-
-	close(publisher.release)
-	cancel()
-	<-stopped
+	got := testutil.Receive(t, "a message from the other worker", publisher.got, testutil.Within(20*time.Second))
+	require.Equal(t, "good", got)
 }
 
 // away is a Source whose lease renewals fail as if the database were unavailable.
@@ -127,18 +138,14 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 	}()
 
 	defer func() { cancel(); <-stopped }()
-	claimedAgain := assert.Eventually(t, func() bool { return source.claims.Load() >= 3 }, 20*time.Second, time.Millisecond)
+	claimErr := source.awaitThirdClaim()
 	overtaken := len(publisher.got)
 	close(publisher.release)
-	require.True(t, claimedAgain, "the row comes again before its publisher's time is up")
+	require.NoError(t, claimErr, "the row comes again before its publisher's time is up")
 	require.Zero(t, overtaken, "the later row has overtaken")
 
-	select {
-	case id := <-publisher.got:
-		require.Equal(t, "later", id)
-	case <-time.After(20 * time.Second):
-		t.Error("the key waits although its first row is published")
-	}
+	got := testutil.Receive(t, "the key's later row", publisher.got, testutil.Within(20*time.Second))
+	require.Equal(t, "later", got)
 }
 
 // C5: when Publish blocks, the forwarder releases the later rows of that ordering key, so that it has room to claim other keys.
