@@ -26,18 +26,25 @@ func TestB2_PublisherAcceptsForTheConsumersOfATopic(t *testing.T) {
 	own, err := inboxstore.NewPublisher(store, cfg)
 	require.NoError(t, err)
 
-	require.ErrorIs(t, strict.Publish("orders", message.NewMessage("a", nil)), uow.ErrNoTransaction)
-	require.ErrorContains(t, own.Publish("nobody's", message.NewMessage("a", nil)), "has no consumer")
+	t.Run("a transaction is required without Own", func(t *testing.T) {
+		require.ErrorIs(t, strict.Publish("orders", message.NewMessage("a", nil)), uow.ErrNoTransaction)
+	})
 
-	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-		return strict.Publish("orders", message.NewMessageWithContext(ctx, "a", []byte("1")))
-	}))
-	require.NoError(t, own.Publish("orders", message.NewMessage("a", []byte("1")), message.NewMessage("b", nil)))
-	require.ErrorIs(t, own.Publish("orders", message.NewMessage("a", []byte("2"))), outboxstore.ErrConflict)
+	t.Run("a topic needs a consumer", func(t *testing.T) {
+		require.ErrorContains(t, own.Publish("nobody's", message.NewMessage("a", nil)), "has no consumer")
+	})
 
-	for _, consumer := range []string{"billing", "audit"} {
-		stored, err := store.Stored(t.Context(), consumer)
-		require.NoError(t, err)
-		require.Equal(t, inboxstore.Stored{Accepted: 2}, stored)
-	}
+	t.Run("each consumer gets each message once", func(t *testing.T) {
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			return strict.Publish("orders", message.NewMessageWithContext(ctx, "a", []byte("1")))
+		}))
+		require.NoError(t, own.Publish("orders", message.NewMessage("a", []byte("1")), message.NewMessage("b", nil)))
+		require.ErrorIs(t, own.Publish("orders", message.NewMessage("a", []byte("2"))), outboxstore.ErrConflict)
+
+		for _, consumer := range []string{"billing", "audit"} {
+			stored, err := store.Stored(t.Context(), consumer)
+			require.NoError(t, err)
+			require.Equal(t, inboxstore.Stored{Accepted: 2}, stored)
+		}
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// compressed returns text as the given compressor writes it.
 func compressed(t *testing.T, text string, by func(io.Writer) io.WriteCloser) string {
 	var out bytes.Buffer
 	w := by(&out)
@@ -39,32 +39,36 @@ func unframed(w io.Writer) io.WriteCloser {
 func TestB1_WebhookDecodesItsBody(t *testing.T) {
 	const event = `{"order":1}`
 	zipped := compressed(t, event, gzipped)
+
 	for _, test := range []struct {
 		encoding, body string
 		status         int
 	}{
-		{"", event, 200},
-		{"identity", event, 200},
-		{"gzip", zipped, 200},
-		{" X-GZip ", zipped, 200},
-		{"deflate", compressed(t, event, deflated), 200},
-		{"deflate", compressed(t, event, unframed), 200},
-		{"deflate, gzip", compressed(t, compressed(t, event, deflated), gzipped), 200},
-		{"br", event, 415},
-		{"gzip", "", 200},
-		{"gzip", event, 400},
-		{"gzip", zipped[:len(zipped)-9], 400},
-		{"gzip", compressed(t, strings.Repeat("x", 101), gzipped), 413},
+		{encoding: "", body: event, status: 200},
+		{encoding: "identity", body: event, status: 200},
+		{encoding: "gzip", body: zipped, status: 200},
+		{encoding: " X-GZip ", body: zipped, status: 200},
+		{encoding: "deflate", body: compressed(t, event, deflated), status: 200},
+		{encoding: "deflate", body: compressed(t, event, unframed), status: 200},
+		{encoding: "deflate, gzip", body: compressed(t, compressed(t, event, deflated), gzipped), status: 200},
+		{encoding: "br", body: event, status: 415},
+		{encoding: "gzip", body: "", status: 200},
+		{encoding: "gzip", body: event, status: 400},
+		{encoding: "gzip", body: zipped[:len(zipped)-9], status: 400},
+		{encoding: "gzip", body: compressed(t, strings.Repeat("x", 101), gzipped), status: 413},
 	} {
-		memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
-		handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", MaxBody: 100})
+		memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
+		handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+			Consumers: []string{"billing"},
+			IDHeader:  "Webhook-Id",
+			MaxBody:   100,
+		})
 		require.NoError(t, err)
-		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(test.body))
+
+		request := postRequest(test.body)
 		request.Header.Set("Webhook-Id", "a")
 		request.Header.Set("Content-Encoding", test.encoding)
-		response := httptest.NewRecorder()
-
-		handler.ServeHTTP(response, request)
+		response := serve(handler, request)
 		require.Equal(t, test.status, response.Code, "%q: %s", test.encoding, response.Body)
 
 		if test.status == 200 {
@@ -80,21 +84,35 @@ func TestB1_WebhookDecodesItsBody(t *testing.T) {
 // B1: the number of stacked encodings is limited, however the header lists them.
 func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
 	const event = `{"order":1}`
+
 	for _, test := range []struct {
 		name           string
 		lines          []string
 		layers, status int
 	}{
-		{"at the limit", []string{"gzip, gzip, gzip"}, 3, 200},
-		{"at the limit, in several lines", []string{"gzip", "GZIP,x-gzip"}, 3, 200},
-		{"identity is not counted", []string{"Identity, gzip,,", strings.Repeat("identity,", 500)}, 1, 200},
-		{"above the limit", []string{"gzip, gzip, gzip, gzip"}, 4, 415},
-		{"above the limit, in several lines", []string{"gzip", "GZip", "identity", "X-GZIP, gzip"}, 4, 415},
-		{"rejected before decoding", []string{strings.Repeat("gzip,", 500)}, 0, 415},
+		{name: "at the limit", lines: []string{"gzip, gzip, gzip"}, layers: 3, status: 200},
+		{name: "at the limit, in several lines", lines: []string{"gzip", "GZIP,x-gzip"}, layers: 3, status: 200},
+		{
+			name:   "identity is not counted",
+			lines:  []string{"Identity, gzip,,", strings.Repeat("identity,", 500)},
+			layers: 1,
+			status: 200,
+		},
+		{name: "above the limit", lines: []string{"gzip, gzip, gzip, gzip"}, layers: 4, status: 415},
+		{
+			name:   "above the limit, in several lines",
+			lines:  []string{"gzip", "GZip", "identity", "X-GZIP, gzip"},
+			layers: 4,
+			status: 415,
+		},
+		{name: "rejected before decoding", lines: []string{strings.Repeat("gzip,", 500)}, layers: 0, status: 415},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
-			handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id"})
+			memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
+			handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+				Consumers: []string{"billing"},
+				IDHeader:  "Webhook-Id",
+			})
 			require.NoError(t, err)
 
 			body := event
@@ -102,10 +120,9 @@ func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
 				body = compressed(t, body, gzipped)
 			}
 
-			request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
+			request := postRequest(body)
 			request.Header = http.Header{"Webhook-Id": {"a"}, "Content-Encoding": test.lines}
-			response := httptest.NewRecorder()
-			handler.ServeHTTP(response, request)
+			response := serve(handler, request)
 			require.Equal(t, test.status, response.Code, response.Body)
 
 			if test.status == 200 {
@@ -137,35 +154,41 @@ func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 	})
 	require.NoError(t, err)
 
-	response := httptest.NewRecorder()
-	handler.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"order":7} `)))
+	response := serve(handler, postRequest(`{"order":7} `))
 	require.Equal(t, http.StatusOK, response.Code)
-	require.Equal(t, 4, read)
+	require.Equal(t, 4, read, "Verify, ID, and Describe for each consumer")
 }
 
 // Events with the same ID but different sources are not duplicates.
 func TestB1_WebhookOfCloudEvents(t *testing.T) {
-	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, ID: inboxstore.CloudEventID})
+	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
+	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+		Consumers: []string{"billing"},
+		ID:        inboxstore.CloudEventID,
+	})
 	require.NoError(t, err)
 
 	for _, test := range []struct {
-		headers    map[string]string
-		body, want string
+		headers map[string]string
+		body    string
+		want    string // the message ID; empty if the request is rejected
 	}{
-		{map[string]string{"ce-source": "/studio", "CE-ID": "1"}, "{}", "/studio 1"},
-		{map[string]string{"ce-source": "/shop", "ce-id": "1"}, "{}", "/shop 1"},
-		{map[string]string{"Content-Type": "application/cloudevents+json; charset=utf-8"}, `{"specversion":"1.0","id":"2","source":"/shop"}`, "/shop 2"},
-		{nil, `{"id":"3","source":"/shop"}`, ""},
-		{map[string]string{"Content-Type": "application/cloudevents+json"}, `{"id":`, ""},
+		{headers: map[string]string{"ce-source": "/studio", "CE-ID": "1"}, body: "{}", want: "/studio 1"},
+		{headers: map[string]string{"ce-source": "/shop", "ce-id": "1"}, body: "{}", want: "/shop 1"},
+		{
+			headers: map[string]string{"Content-Type": "application/cloudevents+json; charset=utf-8"},
+			body:    `{"specversion":"1.0","id":"2","source":"/shop"}`,
+			want:    "/shop 2",
+		},
+		{body: `{"id":"3","source":"/shop"}`},
+		{headers: map[string]string{"Content-Type": "application/cloudevents+json"}, body: `{"id":`},
 	} {
-		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(test.body))
+		request := postRequest(test.body)
 		for name, value := range test.headers {
 			request.Header.Set(name, value)
 		}
 
-		response := httptest.NewRecorder()
-		handler.ServeHTTP(response, request)
+		response := serve(handler, request)
 
 		if test.want == "" {
 			require.Equal(t, http.StatusBadRequest, response.Code)
@@ -188,7 +211,7 @@ func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 		read++
 	}
 
-	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
+	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
 		Consumers: []string{"billing", "audit"},
 		Verify:    func(r *http.Request, _ []byte) error { reads(r); return r.Body.Close() },
@@ -200,11 +223,10 @@ func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 	})
 	require.NoError(t, err)
 
-	request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(sent))
+	request := postRequest(sent)
 	request.Header.Set("Content-Encoding", "gzip")
-	response := httptest.NewRecorder()
-	handler.ServeHTTP(response, request)
+	response := serve(handler, request)
 	require.Equal(t, http.StatusOK, response.Code)
-	require.Equal(t, 4, read)
+	require.Equal(t, 4, read, "Verify, ID, and Describe for each consumer")
 	require.Equal(t, "evt_1", memory.last[0].Message.UUID)
 }

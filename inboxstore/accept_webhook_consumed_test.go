@@ -20,7 +20,10 @@ import (
 )
 
 // webhookEvent is the content of a request.
-type webhookEvent struct{ contentType, encoding, body string }
+type webhookEvent struct {
+	contentType, encoding, body string
+	chunked                     bool // sent without a Content-Length
+}
 
 var (
 	jsonEvent      = webhookEvent{contentType: "application/json", body: `{"order":1}` + "\n"}
@@ -29,7 +32,8 @@ var (
 		contentType: "multipart/form-data; boundary=edge",
 		// The second part is larger than the buffer of a multipart reader.
 		body: "--edge\r\nContent-Disposition: form-data; name=order\r\n\r\n1\r\n" +
-			"--edge\r\nContent-Disposition: form-data; name=note\r\n\r\n" + strings.Repeat("x", 10_000) + "\r\n--edge--\r\n",
+			"--edge\r\nContent-Disposition: form-data; name=note\r\n\r\n" +
+			strings.Repeat("x", 10_000) + "\r\n--edge--\r\n",
 	}
 )
 
@@ -39,11 +43,22 @@ func (e webhookEvent) gzipped(t *testing.T) webhookEvent {
 	return e
 }
 
+// webhookResult is what a request has caused.
+type webhookResult struct {
+	status       int
+	stored       []inboxstore.Envelope
+	loggedErrors int
+}
+
 // postBehind sends an event to a server that runs before and then the webhook.
-func postBehind(t *testing.T, before func(*http.Request), e webhookEvent, chunked bool) (status int, stored []inboxstore.Envelope, logged int) {
-	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
+func postBehind(t *testing.T, before func(*http.Request), e webhookEvent) webhookResult {
+	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	logger := watermill.NewCaptureLogger()
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: logger})
+	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+		Consumers: []string{"billing"},
+		IDHeader:  "Webhook-Id",
+		Logger:    logger,
+	})
 	require.NoError(t, err)
 
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +71,7 @@ func postBehind(t *testing.T, before func(*http.Request), e webhookEvent, chunke
 	require.NoError(t, err)
 	request.Header = http.Header{"Webhook-Id": {"a"}, "Content-Type": {e.contentType}, "Content-Encoding": {e.encoding}}
 
-	if chunked {
+	if e.chunked {
 		request.ContentLength = -1
 	}
 
@@ -65,7 +80,11 @@ func postBehind(t *testing.T, before func(*http.Request), e webhookEvent, chunke
 	require.NoError(t, response.Body.Close())
 	server.Close() // waits for the handler
 
-	return response.StatusCode, memory.last, len(logger.Captured()[watermill.ErrorLogLevel])
+	return webhookResult{
+		status:       response.StatusCode,
+		stored:       memory.last,
+		loggedErrors: len(logger.Captured()[watermill.ErrorLogLevel]),
+	}
 }
 
 func readFirst(n int64) func(*http.Request) {
@@ -92,6 +111,7 @@ func restoring(fn func(*http.Request)) func(*http.Request) {
 
 // B1: an event whose body other code has read is not stored, and the status makes its sender retry.
 func TestB1_WebhookRejectsAConsumedBody(t *testing.T) {
+	// Some partial reads can be detected only by comparing the body with its Content-Length.
 	both := []bool{false, true}
 	withLength := []bool{false}
 	for _, test := range []struct {
@@ -100,30 +120,64 @@ func TestB1_WebhookRejectsAConsumedBody(t *testing.T) {
 		before  func(*http.Request)
 		chunked []bool
 	}{
-		{"read", jsonEvent, readFirst(1 << 20), both},
-		{"read while compressed", jsonEvent.gzipped(t), readFirst(1 << 20), both},
-		{"read up to the final newline", jsonEvent, readFirst(int64(len(jsonEvent.body) - 1)), both},
-		{"decoded", jsonEvent, func(r *http.Request) { _ = json.NewDecoder(r.Body).Decode(new(any)) }, both},
-		{"closed", jsonEvent, func(r *http.Request) { _ = r.Body.Close() }, both},
-		{"removed", jsonEvent, func(r *http.Request) { r.Body = nil }, both},
-		{"form parsed", formEvent, parseForm, both},
-		{"form decompressed and parsed", formEvent.gzipped(t), func(r *http.Request) { decompress(r); parseForm(r) }, both},
-		{"multipart form parsed", multipartEvent, parseForm, both},
-		{"first part read", multipartEvent, func(r *http.Request) {
-			parts, _ := r.MultipartReader()
-			_, _ = parts.NextPart()
-		}, both},
-		{"first byte read", formEvent, readFirst(1), withLength},
-		{"first byte of JSON read", jsonEvent, readFirst(1), both},
-		{"JSON read up to a value", webhookEvent{body: `12345`}, readFirst(2), withLength},
-		{"partly restored", jsonEvent, func(r *http.Request) { r.Body = io.NopCloser(io.LimitReader(r.Body, 5)) }, withLength},
+		{name: "read", event: jsonEvent, before: readFirst(1 << 20), chunked: both},
+		{name: "read while compressed", event: jsonEvent.gzipped(t), before: readFirst(1 << 20), chunked: both},
+		{
+			name:    "read up to the final newline",
+			event:   jsonEvent,
+			before:  readFirst(int64(len(jsonEvent.body) - 1)),
+			chunked: both,
+		},
+		{
+			name:    "decoded",
+			event:   jsonEvent,
+			before:  func(r *http.Request) { _ = json.NewDecoder(r.Body).Decode(new(any)) },
+			chunked: both,
+		},
+		{name: "closed", event: jsonEvent, before: func(r *http.Request) { _ = r.Body.Close() }, chunked: both},
+		{name: "removed", event: jsonEvent, before: func(r *http.Request) { r.Body = nil }, chunked: both},
+		{name: "form parsed", event: formEvent, before: parseForm, chunked: both},
+		{
+			name:    "form decompressed and parsed",
+			event:   formEvent.gzipped(t),
+			before:  func(r *http.Request) { decompress(r); parseForm(r) },
+			chunked: both,
+		},
+		{name: "multipart form parsed", event: multipartEvent, before: parseForm, chunked: both},
+		{
+			name:  "first part read",
+			event: multipartEvent,
+			before: func(r *http.Request) {
+				parts, _ := r.MultipartReader()
+				_, _ = parts.NextPart()
+			},
+			chunked: both,
+		},
+		{name: "first byte read", event: formEvent, before: readFirst(1), chunked: withLength},
+		{name: "first byte of JSON read", event: jsonEvent, before: readFirst(1), chunked: both},
+		{
+			name:    "JSON read up to a value",
+			event:   webhookEvent{body: `12345`},
+			before:  readFirst(2),
+			chunked: withLength,
+		},
+		{
+			name:    "partly restored",
+			event:   jsonEvent,
+			before:  func(r *http.Request) { r.Body = io.NopCloser(io.LimitReader(r.Body, 5)) },
+			chunked: withLength,
+		},
 	} {
 		for _, chunked := range test.chunked {
 			t.Run(fmt.Sprintf("%s, chunked=%t", test.name, chunked), func(t *testing.T) {
-				status, stored, logged := postBehind(t, test.before, test.event, chunked)
-				require.Equal(t, http.StatusInternalServerError, status)
-				assert.Empty(t, stored)
-				assert.Equal(t, 1, logged)
+				event := test.event
+				event.chunked = chunked
+
+				got := postBehind(t, test.before, event)
+
+				require.Equal(t, http.StatusInternalServerError, got.status)
+				assert.Empty(t, got.stored)
+				assert.Equal(t, 1, got.loggedErrors)
 			})
 		}
 	}
@@ -133,27 +187,53 @@ func TestB1_WebhookRejectsAConsumedBody(t *testing.T) {
 // longer than their content.
 func TestB1_WebhookAcceptsARestoredBody(t *testing.T) {
 	nothing := func(*http.Request) {}
+
 	for _, test := range []struct {
 		name   string
 		event  webhookEvent
 		before func(*http.Request)
 		want   string
 	}{
-		{"untouched", formEvent, nothing, formEvent.body},
-		{"empty", webhookEvent{}, parseForm, ""},
-		{"JSON lines", webhookEvent{contentType: "application/json", body: "{}\n[]"}, nothing, "{}\n[]"},
-		{"JSON with a byte order mark", webhookEvent{contentType: "application/json", body: "\ufeff{}"}, nothing, "\ufeff{}"},
-		{"empty and compressed", webhookEvent{}.gzipped(t), nothing, ""},
-		{"JSON ignored by the form parser", jsonEvent, parseForm, jsonEvent.body},
-		{"form restored", formEvent, restoring(parseForm), formEvent.body},
-		{"multipart form restored", multipartEvent, restoring(parseForm), multipartEvent.body},
-		{"decompressed as a stream", formEvent.gzipped(t), decompress, formEvent.body},
-		{"JSON decompressed into memory", jsonEvent.gzipped(t), func(r *http.Request) { decompress(r); restoring(nothing)(r) }, jsonEvent.body},
-		{"form decompressed into memory", formEvent.gzipped(t), func(r *http.Request) {
-			decompress(r)
-			restoring(parseForm)(r)
-			r.ContentLength = -1
-		}, formEvent.body},
+		{name: "untouched", event: formEvent, before: nothing, want: formEvent.body},
+		{name: "empty", event: webhookEvent{}, before: parseForm, want: ""},
+		{
+			name:   "JSON lines",
+			event:  webhookEvent{contentType: "application/json", body: "{}\n[]"},
+			before: nothing,
+			want:   "{}\n[]",
+		},
+		{
+			name:   "JSON with a byte order mark",
+			event:  webhookEvent{contentType: "application/json", body: "\ufeff{}"},
+			before: nothing,
+			want:   "\ufeff{}",
+		},
+		{name: "empty and compressed", event: webhookEvent{}.gzipped(t), before: nothing, want: ""},
+		{name: "JSON ignored by the form parser", event: jsonEvent, before: parseForm, want: jsonEvent.body},
+		{name: "form restored", event: formEvent, before: restoring(parseForm), want: formEvent.body},
+		{
+			name:   "multipart form restored",
+			event:  multipartEvent,
+			before: restoring(parseForm),
+			want:   multipartEvent.body,
+		},
+		{name: "decompressed as a stream", event: formEvent.gzipped(t), before: decompress, want: formEvent.body},
+		{
+			name:   "JSON decompressed into memory",
+			event:  jsonEvent.gzipped(t),
+			before: func(r *http.Request) { decompress(r); restoring(nothing)(r) },
+			want:   jsonEvent.body,
+		},
+		{
+			name:  "form decompressed into memory",
+			event: formEvent.gzipped(t),
+			before: func(r *http.Request) {
+				decompress(r)
+				restoring(parseForm)(r)
+				r.ContentLength = -1
+			},
+			want: formEvent.body,
+		},
 	} {
 		for _, chunked := range []bool{false, true} {
 			if chunked && test.event.body == "" {
@@ -161,10 +241,14 @@ func TestB1_WebhookAcceptsARestoredBody(t *testing.T) {
 			}
 
 			t.Run(fmt.Sprintf("%s, chunked=%t", test.name, chunked), func(t *testing.T) {
-				status, stored, logged := postBehind(t, test.before, test.event, chunked)
-				require.Equal(t, http.StatusOK, status)
-				assert.Equal(t, test.want, string(stored[0].Message.Payload))
-				assert.Zero(t, logged)
+				event := test.event
+				event.chunked = chunked
+
+				got := postBehind(t, test.before, event)
+
+				require.Equal(t, http.StatusOK, got.status)
+				assert.Equal(t, test.want, string(got.stored[0].Message.Payload))
+				assert.Zero(t, got.loggedErrors)
 			})
 		}
 	}

@@ -9,18 +9,33 @@ import (
 
 // B1: without a Content-Length, a sender's malformed JSON is not mistaken for the rest of a consumed body.
 func TestB1_WebhookAcceptsMalformedJSONWithoutALength(t *testing.T) {
-	for _, body := range []string{`{"rate":NaN}`, "{\"note\":\"two\nlines\"}", `{"items":[1,2,],}`, `{"path":"C:\dir"}`, "\x1e{}\n\x1e{}"} {
-		status, stored, _ := postBehind(t, func(*http.Request) {}, webhookEvent{contentType: "application/json", body: body}, true)
-		require.Equal(t, http.StatusOK, status, body)
-		require.Equal(t, body, string(stored[0].Message.Payload))
+	for _, body := range []string{
+		`{"rate":NaN}`,
+		"{\"note\":\"two\nlines\"}",
+		`{"items":[1,2,],}`,
+		`{"path":"C:\dir"}`,
+		"\x1e{}\n\x1e{}",
+	} {
+		event := webhookEvent{contentType: "application/json", body: body, chunked: true}
+
+		got := postBehind(t, func(*http.Request) {}, event)
+
+		require.Equal(t, http.StatusOK, got.status, body)
+		require.Equal(t, body, string(got.stored[0].Message.Payload))
 	}
 }
 
 func TestB1_WebhookRejectsEveryRestOfAJSONDocument(t *testing.T) {
-	e := webhookEvent{contentType: "application/json", body: `{"a":[{"b":"{[\\"},1],"c":"{\"d\":[]}\"{{","e":{}}`}
+	e := webhookEvent{
+		chunked:     true,
+		contentType: "application/json",
+		body:        `{"a":[{"b":"{[\\"},1],"c":"{\"d\":[]}\"{{","e":{}}`,
+	}
+
 	for n := 1; n < len(e.body); n++ {
-		status, stored, _ := postBehind(t, readFirst(int64(n)), e, true)
-		require.Equal(t, http.StatusInternalServerError, status, e.body[n:])
-		require.Empty(t, stored)
+		got := postBehind(t, readFirst(int64(n)), e)
+
+		require.Equal(t, http.StatusInternalServerError, got.status, e.body[n:])
+		require.Empty(t, got.stored)
 	}
 }

@@ -16,11 +16,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// away is a store whose database is unavailable.
-type away struct{ *inboxstore.Memory }
+// unavailableStore is a store whose database is unavailable.
+type unavailableStore struct{ *inboxstore.Memory }
 
-func (away) AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error) {
+func (unavailableStore) AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 	return nil, errors.New("connection refused")
+}
+
+// postRequest returns a webhook request without headers.
+func postRequest(body string) *http.Request {
+	return httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
+}
+
+// serve returns the handler's response to a request.
+func serve(handler http.Handler, request *http.Request) *httptest.ResponseRecorder {
+	response := httptest.NewRecorder()
+	handler.ServeHTTP(response, request)
+	return response
 }
 
 // The response tells the sender whether to retry the request.
@@ -36,36 +48,93 @@ func TestB1_WebhookAnswers(t *testing.T) {
 
 	good, err := inboxstore.Webhook(memory, config)
 	require.NoError(t, err)
+
 	config.RefuseChanged = true
 	strict, err := inboxstore.Webhook(memory, config)
 	require.NoError(t, err)
 
-	down, err := inboxstore.Webhook(away{memory}, config)
+	down, err := inboxstore.Webhook(unavailableStore{memory}, config)
 	require.NoError(t, err)
 
+	// The requests are sent in order to one store.
 	for _, test := range []struct {
 		name, method, id, body, signature string
 		handler                           http.Handler
 		status                            int
 		says                              string
 	}{
-		{"new", http.MethodPost, "a", "{}", "", good, 200, "accepted"},
-		{"again", http.MethodPost, "a", "{}", "", good, 200, "already accepted"},
-		{"another body", http.MethodPost, "a", "[]", "", good, 200, "already accepted"},
-		{"another body, refused", http.MethodPost, "a", "[]", "", strict, 409, "another event"},
-		{"no id", http.MethodPost, "", "{}", "", good, 400, "has no valid ID"},
-		{"long id", http.MethodPost, strings.Repeat("x", 256), "{}", "", good, 400, "256 bytes, at most 255"},
-		{"long body", http.MethodPost, "b", strings.Repeat("x", 21), "", good, 413, "more than 20 bytes"},
-		{"forged", http.MethodPost, "c", "{}", "forged", good, 401, "verified"},
-		{"get", http.MethodGet, "d", "", "", good, 405, "POST"},
-		{"away", http.MethodPost, "e", "{}", "", down, 503, "send it again"},
+		{name: "new", method: http.MethodPost, id: "a", body: "{}", handler: good, status: 200, says: "accepted"},
+		{
+			name:    "again",
+			method:  http.MethodPost,
+			id:      "a",
+			body:    "{}",
+			handler: good,
+			status:  200,
+			says:    "already accepted",
+		},
+		{
+			name:    "another body",
+			method:  http.MethodPost,
+			id:      "a",
+			body:    "[]",
+			handler: good,
+			status:  200,
+			says:    "already accepted",
+		},
+		{
+			name:    "another body, refused",
+			method:  http.MethodPost,
+			id:      "a",
+			body:    "[]",
+			handler: strict,
+			status:  409,
+			says:    "another event",
+		},
+		{name: "no id", method: http.MethodPost, body: "{}", handler: good, status: 400, says: "has no valid ID"},
+		{
+			name:    "long id",
+			method:  http.MethodPost,
+			id:      strings.Repeat("x", 256),
+			body:    "{}",
+			handler: good,
+			status:  400,
+			says:    "256 bytes, at most 255",
+		},
+		{
+			name:    "long body",
+			method:  http.MethodPost,
+			id:      "b",
+			body:    strings.Repeat("x", 21),
+			handler: good,
+			status:  413,
+			says:    "more than 20 bytes",
+		},
+		{
+			name:      "forged",
+			method:    http.MethodPost,
+			id:        "c",
+			body:      "{}",
+			signature: "forged",
+			handler:   good,
+			status:    401,
+			says:      "verified",
+		},
+		{name: "get", method: http.MethodGet, id: "d", handler: good, status: 405, says: "POST"},
+		{
+			name:    "away",
+			method:  http.MethodPost,
+			id:      "e",
+			body:    "{}",
+			handler: down,
+			status:  503,
+			says:    "send it again",
+		},
 	} {
 		request := httptest.NewRequest(test.method, "/", strings.NewReader(test.body))
 		request.Header.Set("Webhook-Id", test.id)
 		request.Header.Set("Signature", test.signature)
-		response := httptest.NewRecorder()
-
-		test.handler.ServeHTTP(response, request)
+		response := serve(test.handler, request)
 		require.Equal(t, test.status, response.Code, test.name)
 		require.Contains(t, response.Body.String(), test.says, test.name)
 		require.Equal(t, test.status == 503, response.Header().Get("Retry-After") == "10", test.name)
@@ -78,13 +147,13 @@ func TestB1_WebhookAnswers(t *testing.T) {
 	}
 }
 
-// recording is a store that records the envelopes of the last call.
-type recording struct {
+// recordingStore is a store that records the envelopes of the last call.
+type recordingStore struct {
 	*inboxstore.Memory
 	last []inboxstore.Envelope
 }
 
-func (r *recording) AcceptOwn(ctx context.Context, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error) {
+func (r *recordingStore) AcceptOwn(ctx context.Context, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 	r.last = envelopes
 	return r.Memory.AcceptOwn(ctx, envelopes...)
 }
@@ -92,7 +161,7 @@ func (r *recording) AcceptOwn(ctx context.Context, envelopes ...inboxstore.Envel
 // The ID can come from the body, and the ordering key from the request. An interrupted request or a
 // body without an ID stores nothing.
 func TestB1_WebhookIDFromTheBody(t *testing.T) {
-	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
+	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Describe:  func(r *http.Request, e *inboxstore.Envelope) { e.OrderingKey = r.URL.Query().Get("customer") },
@@ -111,13 +180,12 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 		status int
 		says   string
 	}{
-		{strings.NewReader("id=a"), 200, "accepted"},
-		{strings.NewReader("id=a"), 200, "already accepted"},
-		{strings.NewReader("{}"), 400, "has no valid ID"},
-		{iotest.ErrReader(io.ErrUnexpectedEOF), 400, "could not be read"},
+		{body: strings.NewReader("id=a"), status: 200, says: "accepted"},
+		{body: strings.NewReader("id=a"), status: 200, says: "already accepted"},
+		{body: strings.NewReader("{}"), status: 400, says: "has no valid ID"},
+		{body: iotest.ErrReader(io.ErrUnexpectedEOF), status: 400, says: "could not be read"},
 	} {
-		response := httptest.NewRecorder()
-		handler.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/?customer=7", test.body))
+		response := serve(handler, httptest.NewRequest(http.MethodPost, "/?customer=7", test.body))
 		require.Equal(t, test.status, response.Code, test.says)
 		require.Contains(t, response.Body.String(), test.says)
 		require.NotContains(t, response.Body.String(), "secret")
@@ -135,8 +203,10 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 // Rejecting it as changed would make the sender retry for days.
 func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 	handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), inboxstore.WebhookConfig{
-		Consumers: []string{"billing"}, IDHeader: "Webhook-Id",
-		Describe: func(r *http.Request, e *inboxstore.Envelope) { e.IdempotencyKey = r.Header.Get("Order-Id") }, RefuseChanged: true,
+		Consumers:     []string{"billing"},
+		IDHeader:      "Webhook-Id",
+		Describe:      func(r *http.Request, e *inboxstore.Envelope) { e.IdempotencyKey = r.Header.Get("Order-Id") },
+		RefuseChanged: true,
 	})
 	require.NoError(t, err)
 
@@ -145,14 +215,14 @@ func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 		status   int
 		says     string
 	}{
-		{"a", "event a", 200, "accepted"}, {"b", "event b", 200, "already accepted"}, {"a", "event c", 409, "another event"},
+		{id: "a", body: "event a", status: 200, says: "accepted"},
+		{id: "b", body: "event b", status: 200, says: "already accepted"},
+		{id: "a", body: "event c", status: 409, says: "another event"},
 	} {
-		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(test.body))
+		request := postRequest(test.body)
 		request.Header.Set("Webhook-Id", test.id)
 		request.Header.Set("Order-Id", "7")
-		response := httptest.NewRecorder()
-
-		handler.ServeHTTP(response, request)
+		response := serve(handler, request)
 		require.Equal(t, test.status, response.Code, test.body)
 		require.Contains(t, response.Body.String(), test.says, test.body)
 	}
@@ -161,7 +231,14 @@ func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 // Webhook names all invalid fields in one error.
 func TestD4_WebhookConfigFaults(t *testing.T) {
 	_, err := inboxstore.Webhook(nil, inboxstore.WebhookConfig{MaxBody: -1, RetryAfter: 1})
-	for _, part := range []string{"Consumers is empty", "IDHeader and ID", "MaxBody is -1", "RetryAfter is 1ns", "store is nil"} {
+
+	for _, part := range []string{
+		"Consumers is empty",
+		"IDHeader and ID",
+		"MaxBody is -1",
+		"RetryAfter is 1ns",
+		"store is nil",
+	} {
 		require.ErrorContains(t, err, part)
 	}
 }

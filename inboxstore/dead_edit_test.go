@@ -8,21 +8,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // EditDead returns the database's error if the update fails. The dead message is unchanged.
 func TestB10_EditTellsTheErrorOfTheDatabase(t *testing.T) {
-	db := open(t)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	db := openMigrated(t)
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Error: "no rate"}))
-	_, err := db.Exec(`CREATE TRIGGER audited BEFORE UPDATE ON inbox_stored BEGIN SELECT RAISE(ABORT, 'not permitted for this role'); END`)
+
+	_, err := db.Exec(`CREATE TRIGGER audited BEFORE UPDATE ON inbox_stored
+		BEGIN SELECT RAISE(ABORT, 'not permitted for this role'); END`)
 	require.NoError(t, err)
 
 	before, err := store.ReadDead(t.Context(), 1)
 	require.NoError(t, err)
+
 	_, err = store.EditDead(t.Context(), 1, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.ErrorContains(t, err, "not permitted for this role")
 

@@ -18,17 +18,19 @@ func (unconnected) Validate() error { return nil }
 // B4: a single message is marked as processed with the cheaper statement, if the dialect has it.
 func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
 	one := []outboxstore.Lease{{Seq: 1, Receipt: "r"}}
+
 	for _, test := range []struct {
 		dialect dialect.Dialect
 		leases  []outboxstore.Lease
 		want    string
 	}{
-		{dialect.Postgres, one, "fence_one"},
-		{dialect.Postgres, append(one, outboxstore.Lease{Seq: 2, Receipt: "r"}), "fence"},
-		{dialect.SQLite, one, "fence"},
+		{dialect: dialect.Postgres, leases: one, want: "fence_one"},
+		{dialect: dialect.Postgres, leases: append(one, outboxstore.Lease{Seq: 2, Receipt: "r"}), want: "fence"},
+		{dialect: dialect.SQLite, leases: one, want: "fence"},
 	} {
 		store := New(uow.New(unconnected{}, test.dialect))
 		require.NoError(t, store.Validate())
+
 		statement, _ := store.dedup.fenceStatement(test.leases)
 		require.Equal(t, test.want, statement)
 	}

@@ -22,7 +22,8 @@ func TestDocumentedDefaults(t *testing.T) {
 	known := testutil.Defaults{
 		"HandleTimeout": testutil.FormatDefault(delivery.HandleTimeout),
 		"LockWait":      testutil.FormatDefault(New(uow.NewMemory()).LockWait()),
-		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)), "RetryAfter": testutil.FormatDefault(webhook.RetryAfter),
+		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)),
+		"RetryAfter":    testutil.FormatDefault(webhook.RetryAfter),
 	}
 
 	known.Add("inboxstore.SubscriberConfig.HandleTimeout", delivery.HandleTimeout)
@@ -31,6 +32,7 @@ func TestDocumentedDefaults(t *testing.T) {
 	known.Add("router.Config.Accepted.HandleTimeout", delivery.HandleTimeout)
 	known.Add("router.Config.Accepted.Workers", delivery.Workers)
 	known["inboxstore.LockWait"] = known["LockWait"]
+
 	known.CompareReference(t, 4)
 	known.CompareText(t, "*.md")
 }
@@ -40,7 +42,8 @@ func TestDocumentedBounds(t *testing.T) {
 	require.NoError(t, err)
 
 	for _, row := range []string{
-		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",
+		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " +
+			testutil.FormatBytes(inbox.MaxID) + " |",
 		"| payload of an outgoing or accepted message | " + testutil.FormatBytes(New(uow.NewMemory()).maxPayload) + ",",
 		"| metadata of such a message | " + testutil.FormatBytes(outboxstore.MaxMetadata) + " |",
 		"| error that is kept with a message | " + testutil.FormatBytes(MaxErrorLength) + " |",

@@ -23,11 +23,15 @@ func messageWithKeys(keys ...string) *message.Message {
 func TestB18_IntakeComparesContent(t *testing.T) {
 	const poisoned = middleware.PoisonedTopicKey
 	plain := messageWithKeys()
+
 	for _, key := range []string{delivery.CorrelationKey, "reason_poisoned", "_watermill_added", "amqp.added", "amount"} {
 		require.False(t, hasSameContent(messageWithKeys(key), plain), key)
 		require.Equal(t, key == delivery.CorrelationKey, hasSameContent(plain, messageWithKeys(key)), key)
-		require.Equal(t, key != "amount", hasSameContent(messageWithKeys(key, poisoned), plain), key)
-		require.Equal(t, key != "amount", hasSameContent(plain, messageWithKeys(key, poisoned)), key)
+
+		// A trip through the poison queue adds keys, but not those of the application.
+		addedInTransit := key != "amount"
+		require.Equal(t, addedInTransit, hasSameContent(messageWithKeys(key, poisoned), plain), key)
+		require.Equal(t, addedInTransit, hasSameContent(plain, messageWithKeys(key, poisoned)), key)
 	}
 
 	require.False(t, hasSameContent(message.NewMessage("m", []byte{}), plain))
@@ -36,17 +40,23 @@ func TestB18_IntakeComparesContent(t *testing.T) {
 // A redelivery leaves a dead message dead. Any other message with its ID must run.
 func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	in := rowformat.Intake{Consumer: "billing", MessageID: "m"}
-	q := intakeQueue{&sqlQueue{dedup: &sqlDedup{}}, delivery.IntakeOptions{Intake: in, AckIfStoredUnchanged: true}}
+	q := intakeQueue{
+		sqlQueue: &sqlQueue{dedup: &sqlDedup{}},
+		opts:     delivery.IntakeOptions{Intake: in, AckIfStoredUnchanged: true},
+	}
 	plain := messageWithKeys()
 	requeued := messageWithKeys(middleware.PoisonedTopicKey)
 
 	for _, other := range []*rowformat.Intake{
-		nil, {Consumer: "shipping", MessageID: "m"}, {Consumer: "billing", MessageID: "other"},
+		nil,
+		{Consumer: "shipping", MessageID: "m"},
+		{Consumer: "billing", MessageID: "other"},
 		{Consumer: "billing", MessageID: "m", Tenant: "other"},
 		{Consumer: "billing", MessageID: "m", IdempotencyKey: "other"},
 		{Consumer: "billing", MessageID: "m", Digest: []byte("other")},
 	} {
-		require.False(t, q.isRedelivery(plain, &record{message: plain, origin: rowformat.Origin{Intake: other}}), "%+v", other)
+		stored := &record{message: plain, origin: rowformat.Origin{Intake: other}}
+		require.False(t, q.isRedelivery(plain, stored), "%+v", other)
 	}
 
 	origin := rowformat.Origin{Intake: &in}

@@ -38,12 +38,14 @@ func TestB10_MemoryChangesNothingIfAReplayIsCanceled(t *testing.T) {
 
 	for name, command := range commands {
 		t.Run(name, func(t *testing.T) {
-			beginner := &observedBeginner{Beginner: uow.SQL(open(t)), afterBegin: func() {}}
+			beginner := &observedBeginner{Beginner: uow.SQL(openEmpty(t)), afterBegin: func() {}}
 			store := inboxstore.NewMemory(uow.New(beginner, dialect.SQLite))
+
 			dead := inbox.Dead{Consumer: "billing", MessageID: "m", Payload: []byte("original"), Error: "no rate"}
 			require.NoError(t, store.Bury(t.Context(), dead))
 			_, err := store.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "m", Error: "no rate"})
 			require.NoError(t, err)
+
 			before, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
 			require.Len(t, before, 1)

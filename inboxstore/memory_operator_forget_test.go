@@ -16,15 +16,28 @@ import (
 func TestF9_MemoryCountsTheMessagesThatSpoilARebuild(t *testing.T) {
 	store := inboxstore.NewMemory(uow.NewMemory())
 	ctx := t.Context()
-	require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "timeline", MessageID: "dead", Topic: "orders", Error: "bug"}))
-	p := inbox.Postponed{Key: inbox.Key{Consumer: "timeline", MessageID: "retrying"}, Topic: "orders", OrderingKey: "k", Error: "bug"}
+
+	dead := inbox.Dead{Consumer: "timeline", MessageID: "dead", Topic: "orders", Error: "bug"}
+	require.NoError(t, store.Bury(ctx, dead))
+
+	p := inbox.Postponed{
+		Key:         inbox.Key{Consumer: "timeline", MessageID: "retrying"},
+		Topic:       "orders",
+		OrderingKey: "k",
+		Error:       "bug",
+	}
 	_, _, err := store.Postpone(ctx, p, func(int) time.Duration { return time.Hour })
 	require.NoError(t, err)
+
 	p.Key.MessageID = "blocked"
 	p.Error = ""
 	_, _, err = store.Behind(ctx, p)
 	require.NoError(t, err)
-	_, err = store.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "timeline", Envelope: outboxstore.Envelope{Message: message.NewMessage("pending", nil)}})
+
+	_, err = store.AcceptOwn(ctx, inboxstore.Envelope{
+		Consumer: "timeline",
+		Envelope: outboxstore.Envelope{Message: message.NewMessage("pending", nil)},
+	})
 	require.NoError(t, err)
 
 	_, err = store.ForgetProcessed(ctx, "timeline", nil)

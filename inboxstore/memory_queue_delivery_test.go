@@ -29,7 +29,8 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 
 			require.NoError(t, uow.AfterCommit(ctx, func() {
 				go func() {
-					claimed, _ := m.queue.openQueue("billing").Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
+					request := outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour}
+					claimed, _ := m.queue.openQueue("billing").Claim(t.Context(), request)
 					claims <- claimed
 				}()
 				synctest.Wait()
@@ -37,7 +38,9 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 			}))
 
 			envelopes := []outboxstore.Envelope{{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}}
-			return m.queue.appendFresh(ctx, "billing", envelopes, []int{0}, []*memoryRow{row}, make([]outboxstore.Result, 1))
+			freshIndexes := []int{0}
+			results := make([]outboxstore.Result, len(envelopes))
+			return m.queue.appendFresh(ctx, "billing", envelopes, freshIndexes, []*memoryRow{row}, results)
 		}))
 
 		require.Len(t, <-claims, 1)

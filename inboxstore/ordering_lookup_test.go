@@ -18,7 +18,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -30,6 +29,26 @@ type lookupFixture struct {
 	store                 *inboxstore.Store
 	queries, transactions atomic.Int32
 	next                  atomic.Pointer[func(context.Context) error]
+}
+
+// newLookupFixture returns a store in which an earlier message blocks the ordering key "blocked".
+func newLookupFixture(t *testing.T) *lookupFixture {
+	db := openMigrated(t)
+	db.SetMaxOpenConns(1)
+	f := &lookupFixture{Beginner: uow.SQL(db, uow.Unprepared()), t: t, db: db}
+	f.store = inboxstore.New(uow.New(f, dialect.SQLite))
+
+	earlier := inbox.Postponed{
+		Key:         inbox.Key{Consumer: key.Consumer, MessageID: "earlier"},
+		Topic:       "t",
+		OrderingKey: "blocked",
+	}
+	_, _, err := f.store.Postpone(t.Context(), earlier, func(int) time.Duration { return time.Hour })
+	require.NoError(t, err)
+
+	f.queries.Store(0)
+	f.transactions.Store(0)
+	return f
 }
 
 func (f *lookupFixture) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
@@ -71,7 +90,8 @@ func (f *lookupFixture) start(ctx context.Context, orderingKey string, details d
 	details.Queueing.CheckOnly = true
 	result := make(chan error, 1)
 	go func() {
-		_, _, err := f.store.Behind(delivery.WithStoreOptions(ctx, details), inbox.Postponed{Key: key, Topic: "t", OrderingKey: orderingKey})
+		postponed := inbox.Postponed{Key: key, Topic: "t", OrderingKey: orderingKey}
+		_, _, err := f.store.Behind(delivery.WithStoreOptions(ctx, details), postponed)
 		result <- err
 	}()
 
@@ -80,7 +100,10 @@ func (f *lookupFixture) start(ctx context.Context, orderingKey string, details d
 }
 
 func (f *lookupFixture) deliverTo(ctx context.Context, handler any) context.Context {
-	return &delivery.Delivery{Context: ctx, Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: handler}, Subscription: f.t.Context()}}
+	return &delivery.Delivery{
+		Context:  ctx,
+		Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: handler}, Subscription: f.t.Context()},
+	}
 }
 
 // startPair starts a free and a blocked call. The returned function checks their results.
@@ -93,23 +116,28 @@ func (f *lookupFixture) startPair() (check func()) {
 	}
 }
 
-func (f *lookupFixture) requireCost(queries, transactions int32) {
+// lookupCost is the database work of some calls.
+type lookupCost struct{ queries, transactions int32 }
+
+// requireCost checks the work since the last check.
+func (f *lookupFixture) requireCost(want lookupCost) {
 	f.t.Helper()
-	require.Equal(f.t, queries, f.queries.Swap(0), "queries")
-	require.Equal(f.t, transactions, f.transactions.Swap(0), "transactions")
+	require.Equal(f.t, want, lookupCost{queries: f.queries.Swap(0), transactions: f.transactions.Swap(0)})
 }
 
 var redelivery = delivery.Details{Queueing: delivery.BehindOptions{AckIfStoredUnchanged: true}}
 
 func TestB6_SharedLookup(t *testing.T) {
 	untilCanceled := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+
 	for name, test := range map[string]func(*testing.T, *lookupFixture){
 		"a lone call costs one query": func(t *testing.T, f *lookupFixture) {
 			require.NoError(t, <-f.start(t.Context(), "free", delivery.Details{}))
 			require.ErrorIs(t, <-f.start(t.Context(), "blocked", delivery.Details{}), delivery.ErrBlocked)
 			require.NoError(t, <-f.start(t.Context(), "free", redelivery))
 			require.NoError(t, <-f.start(t.Context(), "", redelivery))
-			f.requireCost(4, 0)
+
+			f.requireCost(lookupCost{queries: 4})
 		},
 		"calls share the next query, not the running query": func(t *testing.T, f *lookupFixture) {
 			release := f.hold()
@@ -120,16 +148,19 @@ func TestB6_SharedLookup(t *testing.T) {
 				defer func() { require.NoError(t, <-result) }()
 			}
 
-			f.requireCost(1, 0)
+			f.requireCost(lookupCost{queries: 1})
 			release()
 			check()
-			f.requireCost(3, 0) // two groups and the blocked call
+			f.requireCost(lookupCost{queries: 3}) // two groups and the blocked call
 		},
 		"topic keys are merged": func(t *testing.T, f *lookupFixture) {
-			for _, keys := range [][2]string{{"free", "blocked"}, {"topic", "topic"}} {
+			for _, keys := range []struct{ ordering, topic string }{
+				{ordering: "free", topic: "blocked"},
+				{ordering: "topic", topic: "topic"},
+			} {
 				details := redelivery
-				details.TopicKey = keys[1]
-				require.ErrorIs(t, <-f.start(t.Context(), keys[0], details), delivery.ErrBlocked)
+				details.TopicKey = keys.topic
+				require.ErrorIs(t, <-f.start(t.Context(), keys.ordering, details), delivery.ErrBlocked)
 			}
 		},
 		"invalid keys and other handlers are separate": func(t *testing.T, f *lookupFixture) {
@@ -155,6 +186,7 @@ func TestB6_SharedLookup(t *testing.T) {
 			first := f.start(ctx, "free", redelivery)
 			second := f.start(ctx, "free", redelivery)
 			defer f.startPair()()
+
 			cancel()
 			require.ErrorIs(t, <-first, context.Canceled)
 			require.ErrorIs(t, <-second, context.Canceled)
@@ -166,6 +198,7 @@ func TestB6_SharedLookup(t *testing.T) {
 			first := f.start(ctx, "free", redelivery)
 			defer f.startPair()()
 			release()
+
 			cancel()
 			require.ErrorIs(t, <-first, context.Canceled)
 		},
@@ -175,6 +208,8 @@ func TestB6_SharedLookup(t *testing.T) {
 			first := f.start(t.Context(), "free", redelivery)
 			checkSameGroup := f.startPair()
 			release()
+
+			// Later calls and the rest of the stalled group finish. Only the call that runs the query waits.
 			f.startPair()()
 			checkSameGroup()
 			require.Empty(t, first)
@@ -190,23 +225,13 @@ func TestB6_SharedLookup(t *testing.T) {
 			f.intercept(func(context.Context) error { return errors.ErrUnsupported })
 			defer f.startPair()()
 			release()
-			f.requireCost(3, 1)
+
+			f.requireCost(lookupCost{queries: 3, transactions: 1})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				db := open(t)
-				require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
-				db.SetMaxOpenConns(1)
-				f := &lookupFixture{Beginner: uow.SQL(db, uow.Unprepared()), t: t, db: db}
-				f.store = inboxstore.New(uow.New(f, dialect.SQLite))
-				earlier := inbox.Postponed{Key: inbox.Key{Consumer: key.Consumer, MessageID: "earlier"}, Topic: "t", OrderingKey: "blocked"}
-				_, _, err := f.store.Postpone(t.Context(), earlier, func(int) time.Duration { return time.Hour })
-				require.NoError(t, err)
-
-				f.queries.Store(0)
-				f.transactions.Store(0)
-				test(t, f)
+				test(t, newLookupFixture(t))
 			})
 		})
 	}

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -14,20 +13,13 @@ import (
 
 func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
 	store := inboxstore.NewMemory(uow.NewMemory())
-	reader := metric.NewManualReader()
-
 	for _, name := range []string{"billing", "without-inbox"} {
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: name})
 		require.NoError(t, err)
 	}
 
-	defer store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"billing", "shipping"} })()
-
-	var collected metricdata.ResourceMetrics
-	require.NoError(t, reader.Collect(t.Context(), &collected))
-
 	paused := map[string]int64{}
-	for _, m := range collected.ScopeMetrics[0].Metrics {
+	for _, m := range collectMetrics(t.Context(), t, store, "billing", "shipping") {
 		if m.Name == "watermill_inbox.paused" {
 			for _, point := range m.Data.(metricdata.Gauge[int64]).DataPoints {
 				consumer, _ := point.Attributes.Value("consumer")

@@ -26,6 +26,7 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 		s := New(uow.New(uow.SQL(db), dialect.SQLite))
+
 		ls := &s.queue.listeners
 		retries := s.retries.openRetries("c", "")
 		defer ls.add(&retryListener{consumer: "c", queue: retries})()
@@ -34,33 +35,38 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 			queue outboxstore.Source
 			alarm *alarm
 		}{
-			"c":                       {s.queue.openQueue("c"), ls.alarmsOf("c").accepted},
-			rowformat.RetryQueue("c"): {retries, ls.alarmsOf("c").retries},
+			"c":                       {queue: s.queue.openQueue("c"), alarm: ls.alarmsOf("c").accepted},
+			rowformat.RetryQueue("c"): {queue: retries, alarm: ls.alarmsOf("c").retries},
 		} {
 			insert := func(due int64) {
-				_, err := db.Exec(`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at) VALUES (?, '', ?, x'', '{}', ?)`, name, due, due)
+				_, err := db.Exec(`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at)
+					VALUES (?, '', ?, x'', '{}', ?)`, name, due, due)
 				require.NoError(t, err)
 			}
 
 			claimed := func() int {
 				<-c.queue.Wake()
-				rows, err := c.queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour})
+				request := outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour}
+				rows, err := c.queue.Claim(t.Context(), request)
 				require.NoError(t, err)
 				return len(rows)
 			}
 
-			insert(2e9)
+			const beforeMark, atMark, afterMark = 1e9, 2e9, 3e9
+			insert(atMark)
 			ls.wake("c")
 			require.Equal(t, 1, claimed(), name)
 
-			insert(1e9)
-			insert(3e9)
+			// Neither a due retry nor an unblocked key makes a claim find the row before the mark.
+			insert(beforeMark)
+			insert(afterMark)
 			c.alarm.wake()
 			require.Equal(t, 1, claimed(), name)
 
 			ls.wakeUnblocked("c")
 			require.Zero(t, claimed(), name)
 
+			// An ordinary wake-up does.
 			ls.wake("c")
 			require.Equal(t, 1, claimed(), name)
 		}
@@ -69,8 +75,9 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 
 func TestC8_BusyQueueIsWokenInsteadOfPolled(t *testing.T) {
 	woken := 0
-	queues := []*polledQueue{{"c", func() { woken++ }, new(atomic.Int64)}}
+	queues := []*polledQueue{{name: "c", wake: func() { woken++ }, claimedSincePoll: new(atomic.Int64)}}
 	queues[0].claimedSincePoll.Store(busyQueueRows)
+
 	require.Empty(t, wakeBusy(queues))
 	require.Len(t, wakeBusy(queues), 1, "without further rows")
 	require.Equal(t, 1, woken)

@@ -15,31 +15,40 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// observer is the part of Store and Memory that reports gauges.
+type observer interface {
+	Observe(provider otelmetric.MeterProvider, consumers func() []string) (stop func())
+}
+
+// collectMetrics returns the store's metrics in a process that handles the given consumers. Each call uses a new
+// observer, because an observer caches its result.
+func collectMetrics(ctx context.Context, t require.TestingT, store observer, consumers ...string) []metricdata.Metrics {
+	reader := metric.NewManualReader()
+	stop := store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return consumers })
+	defer stop()
+
+	var all metricdata.ResourceMetrics
+	require.NoError(t, reader.Collect(ctx, &all))
+	require.NotEmpty(t, all.ScopeMetrics)
+	return all.ScopeMetrics[0].Metrics
+}
+
 // The gauges include renamed consumers and those that no process handles. The runbook relies on this,
 // because no other alert covers their messages.
 func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
-	db := open(t)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	db := openMigrated(t)
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 	_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "old name", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", nil)},
 	})
 	require.NoError(t, err)
 
-	reader := metric.NewManualReader()
-	stop := store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"new name"} })
-	defer stop()
-
 	accepted := map[string]int64{}
-	var all metricdata.ResourceMetrics
-	require.NoError(t, reader.Collect(t.Context(), &all))
-
-	for _, m := range all.ScopeMetrics[0].Metrics {
+	for _, m := range collectMetrics(t.Context(), t, store, "new name") {
 		if gauge, ok := m.Data.(metricdata.Gauge[int64]); ok {
 			for _, point := range gauge.DataPoints {
 				if state, _ := point.Attributes.Value("state"); state.AsString() == "accepted" {
@@ -53,32 +62,33 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 	require.Equal(t, map[string]int64{"old name": 1, "new name": 0}, accepted)
 }
 
-// C12: the age of stored messages includes an overdue retry, so that the alert fires when no consumer runs. A scheduled retry has no age.
+// C12: the age of stored messages includes an overdue retry, so that the alert fires when no consumer runs.
+// A scheduled retry has no age.
 func TestC12_OldestAgeIncludesOverdueRetries(t *testing.T) {
-	db := open(t)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	db := openMigrated(t)
 
 	for name, store := range map[string]interface {
 		Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error)
-		Observe(otelmetric.MeterProvider, func() []string) func()
-	}{"SQLite": inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), "memory": inboxstore.NewMemory(uow.NewMemory())} {
+		observer
+	}{
+		"SQLite": inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)),
+		"memory": inboxstore.NewMemory(uow.NewMemory()),
+	} {
 		t.Run(name, func(t *testing.T) {
 			for consumer, delay := range map[string]time.Duration{"overdue": time.Millisecond, "scheduled": time.Hour} {
-				failed := inbox.Postponed{Key: inbox.Key{Consumer: consumer, MessageID: "m"}, UUID: "m", Topic: "orders", Error: "unavailable"}
+				failed := inbox.Postponed{
+					Key:   inbox.Key{Consumer: consumer, MessageID: "m"},
+					UUID:  "m",
+					Topic: "orders",
+					Error: "unavailable",
+				}
 				_, _, err := store.Postpone(t.Context(), failed, func(int) time.Duration { return delay })
 				require.NoError(t, err)
 			}
 
 			require.EventuallyWithT(t, func(c *assert.CollectT) {
-				reader := metric.NewManualReader() // a new observer, because each caches its result
-				defer store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"overdue", "scheduled"} })()
-
-				var all metricdata.ResourceMetrics
-				require.NoError(c, reader.Collect(t.Context(), &all))
-				require.NotEmpty(c, all.ScopeMetrics)
-
 				hasAge := map[string]bool{}
-				for _, m := range all.ScopeMetrics[0].Metrics {
+				for _, m := range collectMetrics(t.Context(), c, store, "overdue", "scheduled") {
 					if gauge, ok := m.Data.(metricdata.Gauge[float64]); ok {
 						for _, point := range gauge.DataPoints {
 							consumer, _ := point.Attributes.Value("consumer")

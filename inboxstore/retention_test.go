@@ -17,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -44,6 +43,7 @@ func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 	return d
 }
 
+// commitID records a message as processed, and returns whether it was fresh or a duplicate.
 func commitID(t *testing.T, store *inboxstore.Store, id string) (outcome inbox.Outcome) {
 	t.Helper()
 	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) (err error) {
@@ -53,10 +53,12 @@ func commitID(t *testing.T, store *inboxstore.Store, id string) (outcome inbox.O
 	return outcome
 }
 
+// buryCopyOf stores a dead copy of a message, under another ID.
 func buryCopyOf(t *testing.T, store *inboxstore.Store, id string) {
 	t.Helper()
 	details := delivery.Details{UUID: "copy of " + id, Origin: rowformat.Origin{Broker: true, InnerID: id}}
-	require.NoError(t, store.Bury(delivery.WithStoreOptions(t.Context(), details), inbox.Dead{Consumer: "billing", MessageID: details.UUID}))
+	ctx := delivery.WithStoreOptions(t.Context(), details)
+	require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: details.UUID}))
 }
 
 // A replay of a dead copy would repeat the handler if the purge deleted the inbox row of its message.
@@ -72,9 +74,8 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 		"with an unusable statement":         {missing: "list_copies", dropIndex: true, needsIndex: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db := open(t)
+			db := openMigrated(t)
 			ctx := t.Context()
-			require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
 
 			if test.dropIndex {
 				_, err := db.ExecContext(ctx, "DROP INDEX inbox_stored_failed_key")
@@ -83,7 +84,11 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 
 			d := sqliteWithout(t, test.missing)
 			if file := d.SQL.(fstest.MapFS)["purge.sql"]; test.needsIndex {
-				file.Data = bytes.ReplaceAll(file.Data, []byte("metadata FROM inbox_stored AS u WHERE"), []byte("metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key WHERE"))
+				file.Data = bytes.ReplaceAll(
+					file.Data,
+					[]byte("metadata FROM inbox_stored AS u WHERE"),
+					[]byte("metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key WHERE"),
+				)
 			}
 
 			store := inboxstore.New(uow.New(uow.SQL(db), d))
@@ -91,10 +96,12 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 			require.Equal(t, inbox.Fresh, commitID(t, store, "protected"))
 			require.Equal(t, inbox.Fresh, commitID(t, store, "expired"))
 
-			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = recorded_at - ?", (2 * time.Hour).Microseconds())
+			const age = 2 * time.Hour
+			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = recorded_at - ?", age.Microseconds())
 			require.NoError(t, err)
 
-			_, err = store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 10)
+			const chunkSize = 10
+			_, err = store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, chunkSize)
 			require.Equal(t, inbox.Duplicate, commitID(t, store, "protected"))
 
 			if test.needsIndex {
@@ -110,9 +117,8 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 
 func TestB7_LongPurgeProtectsNewCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db := open(t)
+		db := openMigrated(t)
 		ctx := t.Context()
-		require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
 
 		store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 		for i, id := range []string{"first", "second"} {
@@ -121,9 +127,11 @@ func TestB7_LongPurgeProtectsNewCopies(t *testing.T) {
 
 			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = ? WHERE message_id = ?", i+1, id)
 			require.NoError(t, err)
-			n, err := store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 1)
+
+			const chunkSize = 1
+			n, err := store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, chunkSize)
 			require.NoError(t, err)
-			require.EqualValues(t, 1, n, "a full chunk continues the series")
+			require.EqualValues(t, chunkSize, n, "a full chunk continues the series")
 			require.Equal(t, inbox.Duplicate, commitID(t, store, id), id)
 
 			time.Sleep(2 * time.Minute) // the cache of protected keys expires

@@ -15,14 +15,17 @@ import (
 func TestDeadHookDoesNotInheritStoreOptions(t *testing.T) {
 	store := NewMemory(uow.NewMemory())
 	var attempts int
-	ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{UUID: "order", Grace: time.Hour, Hook: func(ctx context.Context, _ inbox.Dead) (err error) {
+	failAndBuryRefund := func(ctx context.Context, _ inbox.Dead) (err error) {
 		for range 2 {
-			if attempts, err = store.Fail(ctx, inbox.Failure{Consumer: "billing", MessageID: "refund"}); err != nil {
+			attempts, err = store.Fail(ctx, inbox.Failure{Consumer: "billing", MessageID: "refund"})
+			if err != nil {
 				return err
 			}
 		}
 		return store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "refund"})
-	}})
+	}
+	details := delivery.Details{UUID: "order", Grace: time.Hour, Hook: failAndBuryRefund}
+	ctx := delivery.WithStoreOptions(t.Context(), details)
 
 	require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "order"}))
 
@@ -40,6 +43,7 @@ func TestBuryIgnoresOptionsOfOtherMethods(t *testing.T) {
 	} {
 		store := NewMemory(uow.NewMemory())
 		require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: id}))
+
 		dead, err := store.retries.readCopy(t.Context(), inbox.Key{Consumer: "billing", MessageID: id})
 		require.NoError(t, err)
 		require.Equal(t, id, dead.Message.UUID)
@@ -49,10 +53,21 @@ func TestBuryIgnoresOptionsOfOtherMethods(t *testing.T) {
 func TestOtherIDsOfAHookApplyOnlyToTheirRow(t *testing.T) {
 	store := NewMemory(uow.NewMemory())
 	var hooks []string
-	hook := func(_ context.Context, dead inbox.Dead) error { hooks = append(hooks, dead.MessageID); return nil }
-	for _, c := range []struct{ passed, stored string }{{"1#a", "1#a"}, {"1#b", "1#b"}, {"1#a", "eu/1#a"}, {"1#a", "us/1#a"}} {
-		ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{Hook: hook, MessageID: "1", FormerID: c.passed, RowID: c.passed})
+	hook := func(_ context.Context, dead inbox.Dead) error {
+		hooks = append(hooks, dead.MessageID)
+		return nil
+	}
+
+	for _, c := range []struct{ passed, stored string }{
+		{passed: "1#a", stored: "1#a"},
+		{passed: "1#b", stored: "1#b"},
+		{passed: "1#a", stored: "eu/1#a"},
+		{passed: "1#a", stored: "us/1#a"},
+	} {
+		details := delivery.Details{Hook: hook, MessageID: "1", FormerID: c.passed, RowID: c.passed}
+		ctx := delivery.WithStoreOptions(t.Context(), details)
 		require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: c.stored}))
 	}
+
 	require.Equal(t, []string{"1#a", "eu/1#a", "us/1#a"}, hooks)
 }

@@ -28,10 +28,19 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func open(t *testing.T) *sql.DB {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)")
+// openEmpty returns a SQLite database without tables.
+func openEmpty(t *testing.T) *sql.DB {
+	path := filepath.Join(t.TempDir(), "test.db")
+	db, err := sql.Open("sqlite", "file:"+path+"?_txlock=immediate&_pragma=busy_timeout(5000)")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db
+}
+
+// openMigrated returns a SQLite database with the library's tables.
+func openMigrated(t *testing.T) *sql.DB {
+	db := openEmpty(t)
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	return db
 }
 
@@ -42,6 +51,8 @@ func TestA6_A17_MemoryWaitIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
 		store := inboxstore.NewMemory(work)
+
+		// The first transaction holds the key until the end of the test.
 		release := make(chan struct{})
 		first := make(chan error)
 		go func() {
@@ -79,51 +90,70 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{"inbox.sql": {Data: []byte("-- name: begin\nSELECT 1;")}}
 
-	store := inboxstore.New(uow.New(uow.SQL(open(t)), d), inboxstore.LockWait(0))
-	for _, part := range []string{"LockWait", "statements missing", "find", "dead.sql"} {
-		require.ErrorContains(t, store.Validate(), part)
-	}
+	store := inboxstore.New(uow.New(uow.SQL(openEmpty(t)), d), inboxstore.LockWait(0))
 
-	require.ErrorContains(t, store.Check(t.Context()), "LockWait")
-	require.ErrorContains(t, store.Bury(t.Context(), inbox.Dead{Consumer: "c", MessageID: "m"}), "LockWait")
+	t.Run("Validate names every problem", func(t *testing.T) {
+		for _, part := range []string{"LockWait", "statements missing", "find", "dead.sql"} {
+			require.ErrorContains(t, store.Validate(), part)
+		}
+	})
 
-	_, err := store.Purge(t.Context(), inboxstore.Retention{Dead: time.Hour}, 1)
-	require.ErrorContains(t, err, "LockWait")
+	t.Run("other methods return the error", func(t *testing.T) {
+		require.ErrorContains(t, store.Check(t.Context()), "LockWait")
+		require.ErrorContains(t, store.Bury(t.Context(), inbox.Dead{Consumer: "c", MessageID: "m"}), "LockWait")
 
-	_, err = store.TryBegin(t.Context(), key)
-	require.ErrorContains(t, err, "LockWait")
+		_, err := store.Purge(t.Context(), inboxstore.Retention{Dead: time.Hour}, 1)
+		require.ErrorContains(t, err, "LockWait")
 
-	for _, work := range []*uow.UnitOfWork{nil, uow.New(nil, dialect.SQLite), uow.New(uow.SQL(nil), dialect.Dialect{})} {
-		require.Error(t, inboxstore.New(work).Validate())
-		require.Error(t, inboxstore.NewMemory(work).Validate())
-	}
+		_, err = store.TryBegin(t.Context(), key)
+		require.ErrorContains(t, err, "LockWait")
+	})
 
-	require.ErrorContains(t, inboxstore.New(uow.New(uow.SQL(nil), dialect.Dialect{})).Validate(), "unknown dialect")
-	require.ErrorContains(t, inboxstore.New(uow.New(uow.SQL(nil), dialect.Dialect{})).Validate(), "database is nil")
+	t.Run("an invalid unit of work", func(t *testing.T) {
+		withoutDatabaseOrDialect := uow.New(uow.SQL(nil), dialect.Dialect{})
+		for _, work := range []*uow.UnitOfWork{nil, uow.New(nil, dialect.SQLite), withoutDatabaseOrDialect} {
+			require.Error(t, inboxstore.New(work).Validate())
+			require.Error(t, inboxstore.NewMemory(work).Validate())
+		}
+
+		err := inboxstore.New(withoutDatabaseOrDialect).Validate()
+		require.ErrorContains(t, err, "unknown dialect")
+		require.ErrorContains(t, err, "database is nil")
+	})
 }
 
 // The methods of a nil, zero or misconfigured store return an error with a remedy.
 func TestD4_StoresThatWereNotMade(t *testing.T) {
 	silent := []string{"Complete", "NameConsumer", "SeenFormerly", "Close"} // no-ops on such a store
+
 	for remedy, stores := range map[string][]any{
 		"inboxstore.New(work)":                  {(*inboxstore.Store)(nil), new(inboxstore.Store)},
 		"inboxstore.NewMemory(uow.NewMemory())": {(*inboxstore.Memory)(nil), new(inboxstore.Memory)},
 		"uow.New":                               {inboxstore.New(nil), inboxstore.New(uow.New(nil, dialect.SQLite))},
-		"dialect.SQLite":                        {inboxstore.New(uow.New(uow.SQL(open(t)), dialect.Dialect{}))},
+		"dialect.SQLite":                        {inboxstore.New(uow.New(uow.SQL(openEmpty(t)), dialect.Dialect{}))},
 		"the error of inboxstore.NewSubscriber": {(*inboxstore.Subscriber)(nil), new(inboxstore.Subscriber)},
-		"LockWait must be at least 1ms, got 0s": {inboxstore.New(uow.New(uow.SQL(open(t)), dialect.SQLite), inboxstore.LockWait(0))},
+		"LockWait must be at least 1ms, got 0s": {
+			inboxstore.New(uow.New(uow.SQL(openEmpty(t)), dialect.SQLite), inboxstore.LockWait(0)),
+		},
 	} {
 		for _, store := range stores {
-			said := false
+			namesRemedy := false
 			for _, r := range testutil.CallEveryMethod(t.Context(), store) {
 				require.Nil(t, r.Panicked, r.Method)
-				if r.Returns && !slices.ContainsFunc(silent, func(name string) bool { return strings.HasSuffix(r.Method, "."+name) }) {
+
+				isNoOp := slices.ContainsFunc(silent, func(name string) bool {
+					return strings.HasSuffix(r.Method, "."+name)
+				})
+				if r.Returns && !isNoOp {
 					require.Error(t, r.Err, r.Method)
 				}
-				said = said || (r.Err != nil && strings.Contains(r.Err.Error(), remedy))
+
+				if r.Err != nil && strings.Contains(r.Err.Error(), remedy) {
+					namesRemedy = true
+				}
 			}
 
-			require.True(t, said, remedy)
+			require.True(t, namesRemedy, remedy)
 		}
 	}
 }
@@ -132,53 +162,68 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
 	m := inboxstore.NewMemory(nil)
 	key := inbox.Key{Consumer: "billing", MessageID: "1"}
-	for want := 1; want < 3; want++ {
-		attempts, err := m.Fail(t.Context(), inbox.Failure{Consumer: key.Consumer, MessageID: key.MessageID, Error: "boom"})
+
+	t.Run("counts failures", func(t *testing.T) {
+		failure := inbox.Failure{Consumer: key.Consumer, MessageID: key.MessageID, Error: "boom"}
+		for want := 1; want < 3; want++ {
+			attempts, err := m.Fail(t.Context(), failure)
+			require.NoError(t, err)
+			require.Equal(t, want, attempts)
+		}
+
+		failing, err := m.Failing(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
-		require.Equal(t, want, attempts)
-	}
+		require.Len(t, failing, 1)
 
-	failing, err := m.Failing(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
-	require.Len(t, failing, 1)
+		require.NoError(t, m.Uncount(t.Context(), key.Consumer, key.MessageID))
+		require.NoError(t, m.Forget(t.Context(), key.Consumer, key.MessageID))
+	})
 
-	require.NoError(t, m.Uncount(t.Context(), key.Consumer, key.MessageID))
-	require.NoError(t, m.Forget(t.Context(), key.Consumer, key.MessageID))
-	seen, err := m.Seen(t.Context(), key)
-	require.NoError(t, err)
-	require.False(t, seen)
+	t.Run("knows no message", func(t *testing.T) {
+		seen, err := m.Seen(t.Context(), key)
+		require.NoError(t, err)
+		require.False(t, seen)
 
-	again, err := m.Abandon(t.Context(), key)
-	require.NoError(t, err)
-	require.True(t, again)
+		again, err := m.Abandon(t.Context(), key)
+		require.NoError(t, err)
+		require.True(t, again)
+	})
 
-	dead, err := m.ListDead(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
-	require.Empty(t, dead)
+	t.Run("runs the operator's commands", func(t *testing.T) {
+		dead, err := m.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Empty(t, dead)
 
-	_, err = m.ReplayDead(t.Context(), 1)
-	require.NoError(t, err)
-	_, err = m.Purge(t.Context(), inboxstore.Retention{}, 1)
-	require.NoError(t, err)
+		_, err = m.ReplayDead(t.Context(), 1)
+		require.NoError(t, err)
+		_, err = m.Purge(t.Context(), inboxstore.Retention{}, 1)
+		require.NoError(t, err)
+	})
 
-	remedy := "pass inboxstore.NewMemory(uow.NewMemory())"
-	require.ErrorContains(t, m.Validate(), remedy)
+	t.Run("names the remedy where it needs a transaction", func(t *testing.T) {
+		remedy := "pass inboxstore.NewMemory(uow.NewMemory())"
+		require.ErrorContains(t, m.Validate(), remedy)
 
-	_, err = m.TryBegin(t.Context(), key)
-	require.ErrorContains(t, err, remedy)
-	require.ErrorContains(t, m.Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID}), remedy)
+		_, err := m.TryBegin(t.Context(), key)
+		require.ErrorContains(t, err, remedy)
+
+		err = m.Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID})
+		require.ErrorContains(t, err, remedy)
+	})
 }
 
 // No method panics on simple or zero arguments.
 func TestD4_StoresTakeEveryArgument(t *testing.T) {
-	db := open(t)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	db := openMigrated(t)
 	older := dialect.SQLite // a custom dialect from the first release lacks the newer files
 	older.SQL = testdata.ReleasedSQL("first_release", "sqlite")
 
 	for _, store := range []any{
-		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), inboxstore.New(uow.New(uow.SQL(db), older)),
-		inboxstore.NewMemory(uow.NewMemory()), inboxstore.NewMemory(nil), inboxstore.Disabled{},
+		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)),
+		inboxstore.New(uow.New(uow.SQL(db), older)),
+		inboxstore.NewMemory(uow.NewMemory()),
+		inboxstore.NewMemory(nil),
+		inboxstore.Disabled{},
 	} {
 		for _, r := range testutil.CallEveryMethod(t.Context(), store) {
 			require.Nil(t, r.Panicked, r.Method)
@@ -187,7 +232,7 @@ func TestD4_StoresTakeEveryArgument(t *testing.T) {
 }
 
 func TestA14_CheckSaysWhatToDo(t *testing.T) {
-	db := open(t)
+	db := openEmpty(t)
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 	require.ErrorContains(t, store.Check(t.Context()), "migrate.Up")
 
@@ -206,16 +251,24 @@ func TestA14_CheckSaysWhatToDo(t *testing.T) {
 
 // The database's constraints reject a row whose columns contradict its state.
 func TestD1_ConstraintsTieStateToColumns(t *testing.T) {
-	db := open(t)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	db := openMigrated(t)
 
 	for table, rows := range map[string][]string{
 		`inbox_messages (consumer, message_id, state, receipt, lease_until)`: {
-			`('c', 'm', 'x', NULL, NULL)`,                                                       // no such state
-			`('c', 'm', 'p', 'r', NULL)`, `('c', 'm', 'p', NULL, 1)`, `('c', 'm', 'a', 'r', 1)`, // lease columns on a row that is not leased
-			`('c', 'm', 'l', NULL, 1)`, `('c', 'm', 'l', 'r', NULL)`, // a lease without a token or an expiry
+			// No such state.
+			`('c', 'm', 'x', NULL, NULL)`,
+
+			// Lease columns on a row that is not leased.
+			`('c', 'm', 'p', 'r', NULL)`,
+			`('c', 'm', 'p', NULL, 1)`,
+			`('c', 'm', 'a', 'r', 1)`,
+
+			// A lease without a token or an expiry.
+			`('c', 'm', 'l', NULL, 1)`,
+			`('c', 'm', 'l', 'r', NULL)`,
 		},
-		`inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until, last_error, finished_at)`: {
+		`inbox_stored (consumer, topic, message_id, payload, metadata,
+			state, lease_owner, receipt, lease_until, last_error, finished_at)`: {
 			`('c', 't', 'm', 'p', '{}', 'x', NULL, NULL, NULL, NULL, NULL)`,
 			`('c', 't', 'm', 'p', '{}', 'accepted', NULL, 'r', NULL, NULL, NULL)`,
 			`('c', 't', 'm', 'p', '{}', 'accepted', NULL, NULL, NULL, NULL, 1)`,
@@ -251,5 +304,7 @@ func TestA17_DisabledRemembersNothing(t *testing.T) {
 
 	_, err = store.TryBegin(t.Context(), inbox.Key{Consumer: "c"})
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
-	require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = store.TryBegin(context.Background(), key) }), "it costs nothing")
+
+	allocations := testing.AllocsPerRun(100, func() { _, _ = store.TryBegin(context.Background(), key) })
+	require.Zero(t, allocations, "it costs nothing")
 }

@@ -15,9 +15,11 @@ import (
 func TestB6_AlarmHasALimitedSize(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	a := &alarm{}
+
 	for range 100_000 {
 		a.add(time.Hour + time.Duration(random.Int64N(int64(1000*time.Hour))))
 	}
+
 	require.Len(t, a.later, maxAlarmWords)
 	require.Less(t, cap(a.later), 2*maxAlarmWords)
 	require.Nil(t, a.timer, "there is no subscription")
@@ -35,7 +37,7 @@ func TestB6_AlarmWakesForEveryRetry(t *testing.T) {
 			wakes = append(wakes, time.Now())
 		}}
 
-		a.update(1)
+		a.update(1) // a subscription begins
 
 		for range 5000 {
 			wait := 1 + time.Duration(random.Int64N(int64(40*time.Minute)>>random.IntN(20)))
@@ -45,7 +47,7 @@ func TestB6_AlarmWakesForEveryRetry(t *testing.T) {
 		}
 
 		time.Sleep(time.Hour)
-		a.update(-1)
+		a.update(-1) // the subscription ends
 		require.Empty(t, a.later)
 
 		mu.Lock()

@@ -21,13 +21,15 @@ import (
 // A store on another unit of work cannot recognize the claimed message. It must not report a
 // duplicate, or the handler would never run.
 func TestB4_MessageOfAStoreOnAnotherUnitOfWork(t *testing.T) {
-	db, err := sqlx.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+	db, err := sqlx.Open("sqlite", t.TempDir()+"/test.db"+options)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
 
 	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.SQLite))
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
 	other := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
+
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)},
 	})

@@ -29,18 +29,27 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := NewMemory(uow.NewMemory())
 				ctx := t.Context()
-				_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)}})
+				_, err := store.AcceptOwn(ctx, Envelope{
+					Consumer: "billing",
+					Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)},
+				})
 				require.NoError(t, err)
 
 				s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
 				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
-				_, state := (&deliverer{consumer: "billing", queue: "billing", source: s}).registerDelivery(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
 
-				renew := func(lost bool) {
+				d := &deliverer{consumer: "billing", queue: "billing", source: s}
+				_, state := d.registerDelivery(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
+
+				renew := func() error {
+					_, err := s.Renew(ctx, []outboxstore.Lease{row.Lease}, lease)
+					return err
+				}
+				requireLostIf := func(lost bool, err error) {
 					t.Helper()
-					if _, err := s.Renew(ctx, []outboxstore.Lease{row.Lease}, lease); lost {
+					if lost {
 						require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 					} else {
 						require.NoError(t, err)
@@ -49,7 +58,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 
 				for range 8 { // renewals postpone the expiry
 					time.Sleep(lease / 4)
-					renew(false)
+					require.NoError(t, renew())
 				}
 
 				if test.expire {
@@ -66,9 +75,9 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				}
 				require.NoError(t, err)
 
-				renew(test.lostNow)
+				requireLostIf(test.lostNow, renew())
 				time.Sleep(lease)
-				renew(test.lostLater)
+				requireLostIf(test.lostLater, renew())
 			})
 		})
 	}

@@ -25,7 +25,11 @@ func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 			require.NoError(t, err)
 		}
 
-		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Batch: batch, Workers: 10 * batch, CloseTimeout: time.Second})
+		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{
+			Batch:        batch,
+			Workers:      10 * batch,
+			CloseTimeout: time.Second,
+		})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
 
@@ -34,16 +38,7 @@ func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 
 		var open []*message.Message
 		for range 3 * batch {
-			for more := true; more; {
-				synctest.Wait() // the clock stands still, so no timer helps
-
-				select {
-				case msg := <-messages:
-					open = append(open, msg)
-				default:
-					more = false
-				}
-			}
+			open = append(open, receiveAvailable(messages)...)
 
 			require.Greater(t, len(open), 3*batch/2-batch/8)
 			require.LessOrEqual(t, len(open), 2*batch)
@@ -56,4 +51,18 @@ func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 			msg.Ack()
 		}
 	})
+}
+
+// receiveAvailable returns the messages that arrive while the fake clock stands still, so that no timer helps.
+func receiveAvailable(messages <-chan *message.Message) (received []*message.Message) {
+	for {
+		synctest.Wait()
+
+		select {
+		case msg := <-messages:
+			received = append(received, msg)
+		default:
+			return received
+		}
+	}
 }

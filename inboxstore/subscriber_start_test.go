@@ -30,7 +30,12 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 			store := &blockedStarts{release: make(chan struct{})}
 			defer close(store.release)
 
-			d := &deliverer{subscriptionCtx: context.Background(), startSlots: make(chan struct{}, maxInitialStarts), firstAckOrNack: make(chan struct{})}
+			d := &deliverer{
+				subscriptionCtx: context.Background(),
+				startSlots:      make(chan struct{}, maxInitialStarts),
+				firstAckOrNack:  make(chan struct{}),
+			}
+
 			for range workers {
 				go func() {
 					assert.NoError(t, d.recordStart(context.Background(), &rowClaim{store: &components{queue: store}}))

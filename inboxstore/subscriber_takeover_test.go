@@ -21,34 +21,41 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 		ctx := t.Context()
 		work := uow.NewMemory()
 		store := NewMemory(work)
-		_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)}})
+		_, err := store.AcceptOwn(ctx, Envelope{
+			Consumer: "billing",
+			Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)},
+		})
 		require.NoError(t, err)
 
 		s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
 		take := func() outboxstore.Claimed {
-			rows, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute})
+			request := outboxstore.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute}
+			rows, err := s.Claim(ctx, request)
 			require.NoError(t, err)
 			return rows[0]
 		}
 
 		row := take()
 		msg := row.Envelope.Message.Copy()
-		(&deliverer{consumer: "billing", queue: "billing", source: s}).registerDelivery(ctx, msg, row, rowformat.Origin{})
+		d := &deliverer{consumer: "billing", queue: "billing", source: s}
+		d.registerDelivery(ctx, msg, row, rowformat.Origin{})
 
-		_, err = middleware.Leased(work, store, middleware.LeasedConfig{})(func(msg *message.Message) ([]*message.Message, error) {
-			time.Sleep(2 * time.Minute)
+		handler := func(msg *message.Message) ([]*message.Message, error) {
+			time.Sleep(2 * time.Minute) // the lease expires
 			found, err := store.Find(ctx, inbox.Lookup{MessageID: "a"})
 			require.NoError(t, err)
 			require.Contains(t, found[0].String(), "another delivery can start only if")
 
-			take()
+			take() // as another process would
 			_, err = s.Renew(ctx, []outboxstore.Lease{row.Lease}, time.Minute)
 			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 
 			synctest.Wait()
 			require.ErrorIs(t, context.Cause(msg.Context()), inbox.ErrLeaseLost)
 			return nil, nil
-		})(msg)
+		}
+
+		_, err = middleware.Leased(work, store, middleware.LeasedConfig{})(handler)(msg)
 		require.ErrorIs(t, err, inbox.ErrLeaseLost)
 	})
 }

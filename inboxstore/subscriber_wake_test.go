@@ -16,7 +16,12 @@ import (
 )
 
 func postpone(t *testing.T, store *inboxstore.Memory, id string, wait time.Duration) {
-	p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", Error: "failed"}
+	p := inbox.Postponed{
+		Key:   inbox.Key{Consumer: "billing", MessageID: id},
+		UUID:  id,
+		Topic: "orders",
+		Error: "failed",
+	}
 	_, _, err := store.Postpone(t.Context(), p, func(int) time.Duration { return wait })
 	require.NoError(t, err)
 }
@@ -27,6 +32,7 @@ func TestB6_RetriesStartWhenDue(t *testing.T) {
 		store := inboxstore.NewMemory(uow.NewMemory())
 		start := time.Now()
 		postpone(t, store, "early", 1234*time.Second)
+
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: time.Hour})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
@@ -34,7 +40,12 @@ func TestB6_RetriesStartWhenDue(t *testing.T) {
 		messages, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
 
-		waits := map[string]time.Duration{"a": 700 * time.Second, "b": 1500 * time.Second, "c": 701 * time.Second, "d": time.Second}
+		waits := map[string]time.Duration{
+			"a": 700 * time.Second,
+			"b": 1500 * time.Second,
+			"c": 701 * time.Second,
+			"d": time.Second,
+		}
 		for id, wait := range waits {
 			postpone(t, store, id, wait)
 		}

@@ -3,8 +3,6 @@ package inboxstore_test
 import (
 	"encoding/binary"
 	"net/http"
-	"net/http/httptest"
-	"strings"
 	"testing"
 	"unicode/utf16"
 
@@ -16,17 +14,17 @@ import (
 
 func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 	const event = `{"specversion":"1.0","id":"é😀","source":"\/shop"}`
-	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, ID: inboxstore.CloudEventID})
+	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
+	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+		Consumers: []string{"billing"},
+		ID:        inboxstore.CloudEventID,
+	})
 	require.NoError(t, err)
 
-	post := func(contentType, body string, missing int64) *httptest.ResponseRecorder {
-		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
-		response := httptest.NewRecorder()
+	eventRequest := func(contentType, body string) *http.Request {
+		request := postRequest(body)
 		request.Header.Set("Content-Type", contentType)
-		request.ContentLength += missing
-		handler.ServeHTTP(response, request)
-		return response
+		return request
 	}
 
 	encode := func(order binary.ByteOrder, units any) string {
@@ -41,14 +39,26 @@ func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 		"UTF-16BE":             encode(binary.BigEndian, utf16.Encode([]rune(event))),
 		"UTF-32LE with a mark": encode(binary.LittleEndian, []rune("\ufeff"+event)),
 	} {
-		require.Equal(t, http.StatusOK, post("application/cloudevents+json", body, 0).Code, name)
-		require.Equal(t, "/shop é😀", memory.last[0].Message.UUID, name)
-		require.Equal(t, body, string(memory.last[0].Message.Payload), name)
+		t.Run(name, func(t *testing.T) {
+			response := serve(handler, eventRequest("application/cloudevents+json", body))
+
+			require.Equal(t, http.StatusOK, response.Code)
+			require.Equal(t, "/shop é😀", memory.last[0].Message.UUID)
+			require.Equal(t, body, string(memory.last[0].Message.Payload))
+		})
 	}
 
-	require.Equal(t, http.StatusOK, post("application/cloudevents+json", "\ufeff"+event, 5).Code, "a middleware has shortened the body")
+	t.Run("a middleware has shortened the body", func(t *testing.T) {
+		request := eventRequest("application/cloudevents+json", "\ufeff"+event)
+		request.ContentLength += 5
 
-	response := post("application/cloudevents-batch+json", "["+event+"]", 0)
-	require.Equal(t, http.StatusBadRequest, response.Code)
-	require.Contains(t, response.Body.String(), "send one event per request")
+		require.Equal(t, http.StatusOK, serve(handler, request).Code)
+	})
+
+	t.Run("a batch is rejected", func(t *testing.T) {
+		response := serve(handler, eventRequest("application/cloudevents-batch+json", "["+event+"]"))
+
+		require.Equal(t, http.StatusBadRequest, response.Code)
+		require.Contains(t, response.Body.String(), "send one event per request")
+	})
 }

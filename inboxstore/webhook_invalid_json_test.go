@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,22 +14,25 @@ import (
 )
 
 func TestB1_WebhookNamesInvalidJSON(t *testing.T) {
+	// reject posts a body that the webhook must reject, and returns the text of the response.
 	reject := func(cfg inboxstore.WebhookConfig, contentType, body string) string {
 		cfg.Consumers = []string{"billing"}
 		handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), cfg)
 		require.NoError(t, err)
-		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
-		response := httptest.NewRecorder()
-		request.Header.Set("Content-Type", contentType)
 
-		handler.ServeHTTP(response, request)
+		request := postRequest(body)
+		request.Header.Set("Content-Type", contentType)
+		response := serve(handler, request)
 		require.Equal(t, http.StatusBadRequest, response.Code)
 		require.NotContains(t, response.Body.String(), "private")
 
 		return response.Body.String()
 	}
 
-	const structured, noID = "application/cloudevents+json; charset=utf-8", "the event has no valid ID\n"
+	const (
+		structured = "application/cloudevents+json; charset=utf-8"
+		noID       = "the event has no valid ID\n"
+	)
 
 	configs := map[string]inboxstore.WebhookConfig{
 		"CloudEventID": {ID: inboxstore.CloudEventID},

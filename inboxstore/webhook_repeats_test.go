@@ -2,9 +2,7 @@ package inboxstore_test
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,20 +17,19 @@ import (
 func TestE12_WebhookSummarizesAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := testlog.New()
-		webhook, err := inboxstore.Webhook(away{inboxstore.NewMemory(uow.NewMemory())},
+		webhook, err := inboxstore.Webhook(unavailableStore{inboxstore.NewMemory(uow.NewMemory())},
 			inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: log})
 		require.NoError(t, err)
 
 		for i := range 40 {
-			request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("{}"))
-			response := httptest.NewRecorder()
+			request := postRequest("{}")
 			request.Header.Set("Webhook-Id", strconv.Itoa(i))
-			webhook.ServeHTTP(response, request)
-			require.Equal(t, http.StatusServiceUnavailable, response.Code)
+			require.Equal(t, http.StatusServiceUnavailable, serve(webhook, request).Code)
 		}
 
 		require.Equal(t, 10, log.Count("error", "event=webhook_accept_failed"))
 
+		// One more line summarizes the other 30 failures.
 		time.Sleep(time.Minute)
 		require.Equal(t, 11, log.Count("error", "event=webhook_accept_failed"))
 		require.True(t, log.Has("error", "event=webhook_accept_failed", "count=30"), log.String())
