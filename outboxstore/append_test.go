@@ -15,15 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// meddling executes before[query] ahead of each matching query, to simulate a concurrent transaction.
-type meddling struct {
+// meddlingBeginner executes before[query] ahead of each matching query, to simulate a concurrent transaction.
+type meddlingBeginner struct {
 	uow.Beginner
 	before map[string]string
 }
 
-func (m meddling) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+func (m meddlingBeginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	conn, err := m.Beginner.Begin(ctx, opts)
-	return meddlingConn{conn, m.before}, err
+	return meddlingConn{Conn: conn, before: m.before}, err
 }
 
 type meddlingConn struct {
@@ -49,36 +49,50 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	statements, err := dialect.SQLite.Load("outbox.sql")
 	require.NoError(t, err)
-	before := map[string]string{}
 
-	outbox := outboxstore.New(uow.New(meddling{uow.SQL(db), before}, dialect.SQLite))
+	before := map[string]string{}
+	outbox := outboxstore.New(uow.New(meddlingBeginner{Beginner: uow.SQL(db), before: before}, dialect.SQLite))
 	envelope := func(id, payload string) outboxstore.Envelope {
 		return outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, []byte(payload))}
 	}
+
 	for _, id := range []string{"a", "b"} {
 		_, err = outbox.AppendOwn(t.Context(), envelope(id, "old"))
 		require.NoError(t, err)
 	}
 
-	before[statements["find"]] = `DELETE FROM outbox_messages WHERE message_id = 'a'`
-	results, err := outbox.AppendOwn(t.Context(), envelope("a", "new"), envelope("b", "new"), envelope("c", "new"), envelope("a", "newer"))
-	require.NoError(t, err)
-	a := results[0]
-	b := results[1]
-	c := results[2]
+	t.Run("the insert is retried", func(t *testing.T) {
+		before[statements["find"]] = `DELETE FROM outbox_messages WHERE message_id = 'a'`
 
-	again := results[3]
-	require.Equal(t, []outboxstore.Outcome{outboxstore.Enqueued, outboxstore.AlreadyEnqueued, outboxstore.Enqueued, outboxstore.AlreadyEnqueued},
-		[]outboxstore.Outcome{a.Outcome, b.Outcome, c.Outcome, again.Outcome})
-	require.Greater(t, a.Seq, c.Seq, "it came in by the second try")
-	require.Equal(t, "old", string(b.Envelope.Message.Payload))
-	require.True(t, b.Conflict)
-	require.Equal(t, a.Seq, again.Seq)
-	require.True(t, again.Conflict)
+		results, err := outbox.AppendOwn(t.Context(),
+			envelope("a", "new"), envelope("b", "new"), envelope("c", "new"), envelope("a", "newer"))
+		require.NoError(t, err)
 
-	// The retries are limited: this row exists at every insert and is missing at every lookup.
-	before[statements["find"]] = `UPDATE outbox_messages SET message_id = 'away' WHERE message_id = 'b'`
-	before[statements["append_binary"]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
-	_, err = outbox.AppendOwn(t.Context(), envelope("b", "new"))
-	require.ErrorContains(t, err, "deleted before they could be read; retry the transaction")
+		vanished := results[0]
+		existing := results[1]
+		fresh := results[2]
+		repeated := results[3]
+
+		require.Equal(t, outboxstore.Enqueued, vanished.Outcome)
+		require.Equal(t, outboxstore.Enqueued, fresh.Outcome)
+		require.Greater(t, vanished.Seq, fresh.Seq, "the retry has inserted it")
+
+		require.Equal(t, outboxstore.AlreadyEnqueued, existing.Outcome)
+		require.Equal(t, "old", string(existing.Envelope.Message.Payload))
+		require.True(t, existing.Conflict)
+
+		require.Equal(t, outboxstore.AlreadyEnqueued, repeated.Outcome)
+		require.Equal(t, vanished.Seq, repeated.Seq)
+		require.True(t, repeated.Conflict)
+	})
+
+	t.Run("the retries are limited", func(t *testing.T) {
+		// This row exists at every insert and is missing at every lookup.
+		before[statements["find"]] = `UPDATE outbox_messages SET message_id = 'away' WHERE message_id = 'b'`
+		before[statements["append_binary"]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
+
+		_, err := outbox.AppendOwn(t.Context(), envelope("b", "new"))
+
+		require.ErrorContains(t, err, "deleted before they could be read; retry the transaction")
+	})
 }

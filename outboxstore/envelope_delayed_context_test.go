@@ -28,12 +28,13 @@ func delayedBy(ctx context.Context, d time.Duration) context.Context {
 	return delay.WithContext(ctx, delay.For(d))
 }
 
-// variants returns messages with these delays in hours: 1, none, 2, 3, 4, an explicit 0, and none.
-func variants(ctx context.Context) []*message.Message {
+// delayedMessages returns messages with these delays in hours: 1, none, 2, 3, 4, an explicit 0, and none.
+func delayedMessages(ctx context.Context) []*message.Message {
+	inTwoHours := time.Now().Add(2 * time.Hour).In(time.FixedZone("", -5*3600))
 	all := []*message.Message{
 		message.NewMessageWithContext(delayedBy(ctx, time.Hour), "for", nil),
 		message.NewMessageWithContext(ctx, "none", nil),
-		message.NewMessageWithContext(delay.WithContext(ctx, delay.Until(time.Now().Add(2*time.Hour).In(time.FixedZone("", -5*3600)))), "until", nil),
+		message.NewMessageWithContext(delay.WithContext(ctx, delay.Until(inTwoHours)), "until", nil),
 		message.NewMessageWithContext(delayedBy(ctx, time.Hour), "metadata", nil),
 		message.NewMessageWithContext(delayedBy(ctx, time.Hour), "due", nil),
 		message.NewMessageWithContext(delay.WithContext(delayedBy(ctx, time.Hour), delay.Delay{}), "zero", nil),
@@ -53,40 +54,58 @@ func TestC5_DelayInAContext(t *testing.T) {
 	type store = *outboxstore.Memory
 
 	for name, c := range map[string]struct {
-		fallback time.Duration
+		fallback time.Duration // the delay of a message that has none
 		add      func(ctx context.Context, outbox store) error
 	}{
-		"Publish": {0, func(ctx context.Context, outbox store) error {
-			return outbox.Publisher().Publish("t", variants(ctx)...)
-		}},
-		"AutoCommit": {0, func(ctx context.Context, outbox store) error {
-			return outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}).Publish("t", variants(uow.Detach(ctx))...)
-		}},
-		"Collect": {0, func(ctx context.Context, outbox store) error {
-			collecting, stage := outbox.Collect(context.Background())
-			if err := outbox.Publisher().Publish("t", variants(collecting)...); err != nil {
+		"Publish": {
+			add: func(ctx context.Context, outbox store) error {
+				return outbox.Publisher().Publish("t", delayedMessages(ctx)...)
+			},
+		},
+		"AutoCommit": {
+			add: func(ctx context.Context, outbox store) error {
+				publisher := outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
+				return publisher.Publish("t", delayedMessages(uow.Detach(ctx))...)
+			},
+		},
+		"Collect": {
+			add: func(ctx context.Context, outbox store) error {
+				collecting, stage := outbox.Collect(context.Background())
+				if err := outbox.Publisher().Publish("t", delayedMessages(collecting)...); err != nil {
+					return err
+				}
+				return stage(delayedBy(ctx, call))
+			},
+		},
+		"Stage": {
+			fallback: call,
+			add: func(ctx context.Context, outbox store) error {
+				return outbox.Stage(delayedBy(ctx, call), "t", delayedMessages(context.Background())...)
+			},
+		},
+		"Append": {
+			fallback: call,
+			add: func(ctx context.Context, outbox store) error {
+				var envelopes []outboxstore.Envelope
+				for _, msg := range delayedMessages(context.Background()) {
+					envelopes = append(envelopes, outboxstore.FromMessage("t", msg))
+				}
+				_, err := outbox.Append(delayedBy(ctx, call), envelopes...)
+				require.Empty(t, envelopes[1].Message.Metadata, "the arguments are not modified")
 				return err
-			}
-			return stage(delayedBy(ctx, call))
-		}},
-		"Stage": {call, func(ctx context.Context, outbox store) error {
-			return outbox.Stage(delayedBy(ctx, call), "t", variants(context.Background())...)
-		}},
-		"Append": {call, func(ctx context.Context, outbox store) error {
-			var envelopes []outboxstore.Envelope
-			for _, msg := range variants(context.Background()) {
-				envelopes = append(envelopes, outboxstore.FromMessage("t", msg))
-			}
-			_, err := outbox.Append(delayedBy(ctx, call), envelopes...)
-			require.Empty(t, envelopes[1].Message.Metadata, "the arguments are not modified")
-			return err
-		}},
+			},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				outbox := outboxstore.NewMemory(uow.NewMemory())
-				require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error { return c.add(ctx, outbox) }))
-				require.Equal(t, []time.Duration{time.Hour, c.fallback, 2 * time.Hour, 3 * time.Hour, 4 * time.Hour, 0, 0}, delays(t, outbox))
+
+				require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+					return c.add(ctx, outbox)
+				}))
+
+				want := []time.Duration{time.Hour, c.fallback, 2 * time.Hour, 3 * time.Hour, 4 * time.Hour, 0, 0}
+				require.Equal(t, want, delays(t, outbox))
 			})
 		})
 	}
@@ -95,14 +114,16 @@ func TestC5_DelayInAContext(t *testing.T) {
 func TestC5_DelayThroughTheCQRSBuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		outbox := outboxstore.NewMemory(uow.NewMemory())
-		commands, err := cqrs.NewCommandBus(outbox.Publisher(), func(string) string { return "commands" }, cqrs.JSONMarshaler{})
+		topic := func(name string) func(string) string { return func(string) string { return name } }
+		commands, err := cqrs.NewCommandBus(outbox.Publisher(), topic("commands"), cqrs.JSONMarshaler{})
 		require.NoError(t, err)
-		events, err := cqrs.NewEventBus(outbox.Publisher(), func(string) string { return "events" }, cqrs.JSONMarshaler{})
+		events, err := cqrs.NewEventBus(outbox.Publisher(), topic("events"), cqrs.JSONMarshaler{})
 		require.NoError(t, err)
 
 		require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, commands.Send(delayedBy(ctx, 8*time.Second), struct{}{}))
-			require.NoError(t, events.Publish(delay.WithContext(ctx, delay.Until(time.Now().Add(time.Hour))), struct{}{}))
+			inAnHour := delay.Until(time.Now().Add(time.Hour))
+			require.NoError(t, events.Publish(delay.WithContext(ctx, inAnHour), struct{}{}))
 			return events.Publish(ctx, struct{}{})
 		}))
 

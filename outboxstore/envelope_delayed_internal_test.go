@@ -12,6 +12,10 @@ import (
 
 func TestMessagesWithoutADelayCostNoAllocation(t *testing.T) {
 	ctx := t.Context()
-	all := []Envelope{{Message: message.NewMessage("1", nil)}, {Message: message.NewMessage("2", nil), DueAt: time.Now()}}
+	all := []Envelope{
+		{Message: message.NewMessage("1", nil)},
+		{Message: message.NewMessage("2", nil), DueAt: time.Now()},
+	}
+
 	require.Zero(t, testing.AllocsPerRun(100, func() { withDelays(output.WithoutDelay(ctx), all) }))
 }

@@ -22,10 +22,13 @@ func delayedUntil(ctx context.Context, text string) *message.Message {
 
 func TestC5_UnreadableDelayIsRejected(t *testing.T) {
 	millisAsSeconds := delay.Until(time.Unix(time.Now().UnixMilli(), 0))
+
 	for name, create := range map[string]func(context.Context) *message.Message{
 		"word":         func(ctx context.Context) *message.Message { return delayedUntil(ctx, "tomorrow") },
 		"no time zone": func(ctx context.Context) *message.Message { return delayedUntil(ctx, "2999-01-01T00:00:00") },
-		"UTC year":     func(ctx context.Context) *message.Message { return delayedUntil(ctx, "9999-12-31T23:00:00-02:00") },
+		"UTC year": func(ctx context.Context) *message.Message {
+			return delayedUntil(ctx, "9999-12-31T23:00:00-02:00")
+		},
 		"context": func(ctx context.Context) *message.Message {
 			return message.NewMessageWithContext(delay.WithContext(ctx, millisAsSeconds), "1", nil)
 		},
@@ -33,9 +36,13 @@ func TestC5_UnreadableDelayIsRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			work := uow.NewMemory()
 			outbox := outboxstore.NewMemory(work)
+
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				_, appendErr := outbox.Append(ctx, outboxstore.Envelope{Topic: "later", Message: create(ctx)})
-				for _, err := range []error{appendErr, outbox.Stage(ctx, "later", create(ctx)), outbox.Publisher().Publish("later", create(ctx))} {
+				stageErr := outbox.Stage(ctx, "later", create(ctx))
+				publishErr := outbox.Publisher().Publish("later", create(ctx))
+
+				for _, err := range []error{appendErr, stageErr, publishErr} {
 					require.ErrorIs(t, err, outboxstore.ErrInvalid)
 					require.ErrorContains(t, err, delay.DelayedUntilKey)
 				}
@@ -52,6 +59,7 @@ func TestC5_UnreadableDelayIsRejected(t *testing.T) {
 func TestC5_VariantsOfADelayHaveOneDueTime(t *testing.T) {
 	const text = "2999-01-01T10:00:00Z"
 	due := time.Date(2999, 1, 1, 10, 0, 0, 0, time.UTC)
+
 	for _, e := range []outboxstore.Envelope{
 		{Message: delayedUntil(t.Context(), strings.ToLower(text))},
 		{Message: delayedUntil(t.Context(), " "+text+"\n")},
@@ -60,6 +68,7 @@ func TestC5_VariantsOfADelayHaveOneDueTime(t *testing.T) {
 	} {
 		outbox := outboxstore.NewMemory(uow.NewMemory())
 		e.Topic = "later"
+
 		results, err := outbox.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
 

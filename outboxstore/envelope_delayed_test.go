@@ -22,6 +22,7 @@ func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 	publisher, err := delay.NewPublisher(outbox.Publisher(), delay.PublisherConfig{AllowNoDelay: true})
 	require.NoError(t, err)
 
+	// publish returns the row of a message that set has prepared, and empties the outbox again.
 	publish := func(set func(ctx context.Context, msg *message.Message)) outboxstore.Row {
 		t.Helper()
 
@@ -52,7 +53,7 @@ func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 	} {
 		row := publish(set)
 		assert.WithinDuration(t, time.Now().Add(90*time.Minute), row.Envelope.DueAt, time.Minute, name)
-		assert.NotEmpty(t, row.Envelope.Message.Metadata[delay.DelayedUntilKey], "Watermill's DelayOnError goes on from it")
+		assert.NotEmpty(t, row.Envelope.Message.Metadata[delay.DelayedUntilKey], "Watermill's DelayOnError needs it")
 	}
 
 	for name, until := range map[string]string{"past": "2001-01-01T00:00:00Z", "none": ""} {
@@ -67,5 +68,5 @@ func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 		outboxstore.SetDueAt(msg, time.Now().Add(2*time.Hour))
 	})
 
-	assert.WithinDuration(t, time.Now().Add(2*time.Hour), row.Envelope.DueAt, time.Minute, "what was said to the outbox itself counts")
+	assert.WithinDuration(t, time.Now().Add(2*time.Hour), row.Envelope.DueAt, time.Minute, "SetDueAt takes precedence")
 }

@@ -23,9 +23,9 @@ func withOptions(due time.Time) *message.Message {
 func TestOptionsSurviveSetContext(t *testing.T) {
 	work := uow.NewMemory()
 	due := time.Now().Add(time.Hour)
-
 	outbox := outboxstore.NewMemory(work)
 	msg := withOptions(due)
+
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		msg.SetContext(ctx)
 		return outbox.Publisher().Publish("timeouts", msg)
@@ -33,8 +33,11 @@ func TestOptionsSurviveSetContext(t *testing.T) {
 
 	row, err := outbox.Read(t.Context(), 1)
 	require.NoError(t, err)
+
 	e := row.Envelope
-	require.Equal(t, []string{"order-1", "acme", "timeout-1"}, []string{e.OrderingKey, e.Tenant, e.IdempotencyKey})
+	require.Equal(t, "order-1", e.OrderingKey)
+	require.Equal(t, "acme", e.Tenant)
+	require.Equal(t, "timeout-1", e.IdempotencyKey)
 	require.WithinDuration(t, due, e.DueAt, time.Microsecond)
 	require.Empty(t, e.Message.Metadata)
 	require.Empty(t, msg.Metadata)
@@ -42,20 +45,22 @@ func TestOptionsSurviveSetContext(t *testing.T) {
 
 func TestOptionsBelongToOneMessage(t *testing.T) {
 	msg := withOptions(time.Now())
+
 	for _, other := range []*message.Message{msg.Copy(), message.NewMessageWithContext(msg.Context(), msg.UUID, nil)} {
 		require.Equal(t, outboxstore.Envelope{Message: other}, outboxstore.FromMessage("", other))
 	}
+
 	outboxstore.SetDetails(msg, outboxstore.Envelope{})
 	require.Equal(t, outboxstore.Envelope{Message: msg}, outboxstore.FromMessage("", msg))
 }
 
-// relay adds each message to another outbox.
-type relay struct {
+// relayPublisher adds each message to another outbox.
+type relayPublisher struct {
 	message.Publisher
 	work *uow.UnitOfWork
 }
 
-func (r relay) Publish(topic string, messages ...*message.Message) error {
+func (r relayPublisher) Publish(topic string, messages ...*message.Message) error {
 	return r.work.Do(context.Background(), func(ctx context.Context) error {
 		messages[0].SetContext(ctx)
 		return r.Publisher.Publish(topic, messages...)
@@ -69,7 +74,9 @@ func TestForwardedMessageDoesNotKeepOptionsInANewContext(t *testing.T) {
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return first.Stage(ctx, "timeouts", withOptions(time.Now().Add(-time.Hour)))
 	}))
-	forwarder, err := outboxstore.NewForwarder(first, relay{second.Publisher(), work}, outboxstore.ForwarderConfig{})
+
+	toSecond := relayPublisher{Publisher: second.Publisher(), work: work}
+	forwarder, err := outboxstore.NewForwarder(first, toSecond, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 
 	_, err = forwarder.RunOnce(t.Context())

@@ -15,6 +15,7 @@ func TestC2_NewMessageSharesNothing(t *testing.T) {
 	payload := []byte("abc")
 	e, err := outboxstore.NewEnvelope(outboxstore.Envelope{Topic: "t", Message: message.NewMessage("", payload)})
 	require.NoError(t, err)
+
 	payload[0] = 'x'
 	assert.Equal(t, "abc", string(e.Message.Payload))
 	assert.Len(t, e.Message.UUID, 26)
@@ -32,21 +33,28 @@ func TestC2_NewMessageSharesNothing(t *testing.T) {
 // Each setter preserves the fields that other setters have set. The older With functions behave the same.
 func TestDetailsAddUp(t *testing.T) {
 	at := time.Unix(1, 0).UTC()
-	now := message.NewMessage("now", nil)
-	before := message.NewMessage("before", nil)
-	outboxstore.SetDetails(now, outboxstore.Envelope{Source: "shop"})
-	outboxstore.SetOrderingKey(now, "customer 7")
-	outboxstore.SetIdempotencyKey(now, "tenant", "order 1")
-	outboxstore.SetDueAt(now, at)
 
-	outboxstore.WithDetails(before, outboxstore.Envelope{Source: "shop"})
-	outboxstore.WithOrderingKey(before, "customer 7")
-	outboxstore.WithIdempotencyKey(before, "tenant", "order 1")
-	outboxstore.WithDueAt(before, at)
+	current := message.NewMessage("now", nil)
+	outboxstore.SetDetails(current, outboxstore.Envelope{Source: "shop"})
+	outboxstore.SetOrderingKey(current, "customer 7")
+	outboxstore.SetIdempotencyKey(current, "tenant", "order 1")
+	outboxstore.SetDueAt(current, at)
 
-	for _, msg := range []*message.Message{now, before} {
+	older := message.NewMessage("before", nil)
+	outboxstore.WithDetails(older, outboxstore.Envelope{Source: "shop"})
+	outboxstore.WithOrderingKey(older, "customer 7")
+	outboxstore.WithIdempotencyKey(older, "tenant", "order 1")
+	outboxstore.WithDueAt(older, at)
+
+	for _, msg := range []*message.Message{current, older} {
 		require.Equal(t, outboxstore.Envelope{
-			Topic: "t", Message: msg, Source: "shop", OrderingKey: "customer 7", Tenant: "tenant", IdempotencyKey: "order 1", DueAt: at,
+			Topic:          "t",
+			Message:        msg,
+			Source:         "shop",
+			OrderingKey:    "customer 7",
+			Tenant:         "tenant",
+			IdempotencyKey: "order 1",
+			DueAt:          at,
 		}, outboxstore.FromMessage("t", msg))
 	}
 }

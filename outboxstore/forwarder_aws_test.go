@@ -26,15 +26,19 @@ func TestUnreadableAWSPublisherIsLoggedAndChecked(t *testing.T) {
 		work := uow.NewMemory()
 		log := testlog.New()
 		store := outboxstore.NewMemory(work)
+
 		f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: log, MaxRejections: 1})
 		require.NoError(t, err)
 		assert.True(t, log.Has("error", "dependency_unreadable", cause), log.String())
 
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			return store.Stage(ctx, "orders", message.NewMessage("binary", []byte{0xc8}), message.NewMessage("text", []byte("{}")))
+			binary := message.NewMessage("binary", []byte{0xc8})
+			text := message.NewMessage("text", []byte("{}"))
+			return store.Stage(ctx, "orders", binary, text)
 		}))
 		published, err := f.RunOnce(t.Context())
 		require.NoError(t, err)
+
 		assert.Equal(t, 1, published)
 		assert.True(t, log.Has("error", "binary", "the payload is not valid UTF-8"), log.String())
 	}

@@ -19,19 +19,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// limited is a publisher whose queues have a limited capacity.
-type limited struct {
+// limitedPublisher is a publisher whose queues have a limited capacity.
+type limitedPublisher struct {
 	mu        sync.Mutex
 	room      map[string]int
 	calls     int
 	published map[string][]time.Time // by topic
 }
 
-func (l *limited) Publish(topic string, messages ...*message.Message) error {
+// newLimitedPublisher returns a publisher whose queues are all full.
+func newLimitedPublisher() *limitedPublisher {
+	return &limitedPublisher{room: map[string]int{}, published: map[string][]time.Time{}}
+}
+
+func (l *limitedPublisher) Publish(topic string, messages ...*message.Message) error {
 	return errors.Join(l.PublishEach(topic, messages...)...)
 }
 
-func (l *limited) PublishEach(topic string, messages ...*message.Message) []error {
+func (l *limitedPublisher) PublishEach(topic string, messages ...*message.Message) []error {
 	time.Sleep(2 * time.Millisecond)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -50,56 +55,65 @@ func (l *limited) PublishEach(topic string, messages ...*message.Message) []erro
 	return errs
 }
 
-func (l *limited) Close() error { return nil }
+func (l *limitedPublisher) Close() error { return nil }
 
-// set sets the remaining capacity of the topic's queue.
-func (l *limited) set(topic string, room int) {
+// setRoom sets the remaining capacity of the topic's queue.
+func (l *limitedPublisher) setRoom(topic string, room int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.room[topic] = room
 }
 
-func (l *limited) counts(topic string) (calls, published int) {
+func (l *limitedPublisher) callCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.calls, len(l.published[topic])
+	return l.calls
 }
 
-// slow is a Source that claims 2,000 rows per second.
-type slow struct{ outboxstore.Source }
+func (l *limitedPublisher) publishedTo(topic string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.published[topic])
+}
 
-func (s slow) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+// slowSource is a Source that claims 2,000 rows per second.
+type slowSource struct{ outboxstore.Source }
+
+func (s slowSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	claimed, err := s.Source.Claim(ctx, r)
 	time.Sleep(time.Duration(len(claimed)) * 500 * time.Microsecond)
 	return claimed, err
 }
 
-// forwarding starts a forwarder in the background. It returns functions that enqueue n messages and stop the forwarder.
-func forwarding(t *testing.T, publisher message.Publisher, cfg outboxstore.ForwarderConfig) (stage func(topic, orderingKey string, n int), end func()) {
+// backlog describes messages of one topic. Their IDs are the topic followed by a number, starting at 0.
+type backlog struct {
+	topic, orderingKey string
+	messages           int
+}
+
+// startForwarding starts a forwarder in the background. It returns functions that enqueue messages and stop it.
+func startForwarding(
+	t *testing.T, publisher message.Publisher, cfg outboxstore.ForwarderConfig,
+) (enqueue func(backlog), stop func()) {
 	work := uow.NewMemory()
 	source := outboxstore.NewMemory(work)
-	forwarder, err := outboxstore.NewForwarder(slow{source}, publisher, cfg)
+	forwarder, err := outboxstore.NewForwarder(slowSource{source}, publisher, cfg)
 	require.NoError(t, err)
 
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- forwarder.Run(ctx) }()
+	enqueue = func(b backlog) {
+		envelopes := make([]outboxstore.Envelope, b.messages)
+		for i := range envelopes {
+			envelopes[i] = newEnvelope(b.topic, b.topic+strconv.Itoa(i))
+			envelopes[i].OrderingKey = b.orderingKey
+		}
 
-	stage = func(topic, orderingKey string, n int) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			envelopes := make([]outboxstore.Envelope, n)
-			for i := range envelopes {
-				envelopes[i] = outboxstore.Envelope{Topic: topic, OrderingKey: orderingKey, Message: message.NewMessage(topic+strconv.Itoa(i), nil)}
-			}
 			_, err := source.Append(ctx, envelopes...)
 			return err
 		}))
 	}
 
-	return stage, func() {
-		cancel()
-		require.NoError(t, <-ended)
-	}
+	return enqueue, runForwarder(t, forwarder)
 }
 
 // C6: messages for a full queue wait without counting as rejected, and barely delay other topics. They are
@@ -107,64 +121,69 @@ func forwarding(t *testing.T, publisher message.Publisher, cfg outboxstore.Forwa
 func TestC6_FullQueueHoldsUpNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rows = 1000
-		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
-		stage, end := forwarding(t, publisher, outboxstore.ForwarderConfig{Batch: 500, MaxPause: 5 * time.Minute})
-		defer end()
-		stage("full", "", rows)
+		publisher := newLimitedPublisher()
+		enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{Batch: 500, MaxPause: 5 * time.Minute})
+		defer stop()
+
+		enqueue(backlog{topic: "full", messages: rows})
 		time.Sleep(10 * time.Minute)
-		calls, _ := publisher.counts("full")
-		assert.Less(t, calls, rows/10, "one finds out for all")
+		assert.Less(t, publisher.callCount(), rows/10, "one call probes the queue for all rows")
 
-		publisher.set("other", 1)
-		stage("other", "", 1)
+		publisher.setRoom("other", 1)
+		enqueue(backlog{topic: "other", messages: 1})
 		time.Sleep(2 * time.Second)
-		_, published := publisher.counts("other")
-		assert.Equal(t, 1, published)
+		assert.Equal(t, 1, publisher.publishedTo("other"))
 
-		publisher.set("full", rows)
-		before, _ := publisher.counts("full")
+		publisher.setRoom("full", rows)
+		callsBefore := publisher.callCount()
 		time.Sleep(6 * time.Minute)
-		after, published := publisher.counts("full")
-		assert.Equal(t, rows, published)
-		assert.Less(t, after-before, rows/10, "they go together")
+		assert.Equal(t, rows, publisher.publishedTo("full"))
+		assert.Less(t, publisher.callCount()-callsBefore, rows/10, "the rows are published in batches")
 	})
 }
 
 // C6: a large backlog for a full queue does not delay other topics, although its rows keep becoming due.
 func TestC6_ManyWaitingRowsHoldUpNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
-		stage, end := forwarding(t, publisher, outboxstore.ForwarderConfig{Poll: 100 * time.Millisecond, MinRetry: 5 * time.Second, MaxRetry: 10 * time.Second})
-		defer end()
+		publisher := newLimitedPublisher()
+		enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{
+			Poll:     100 * time.Millisecond,
+			MinRetry: 5 * time.Second,
+			MaxRetry: 10 * time.Second,
+		})
+		defer stop()
 
-		stage("full", "", 4000)
+		enqueue(backlog{topic: "full", messages: 4000})
 		time.Sleep(time.Minute)
 
 		for i := range 20 {
 			other := strconv.Itoa(i)
-			publisher.set(other, 1)
-			staged := time.Now()
-			stage(other, "", 1)
+			publisher.setRoom(other, 1)
+			enqueuedAt := time.Now()
+			enqueue(backlog{topic: other, messages: 1})
 
 			testutil.EventuallyEqual(t, "the message of topic "+other, 1, func() int {
-				_, published := publisher.counts(other)
-				return published
+				return publisher.publishedTo(other)
 			}, testutil.Every(10*time.Millisecond))
 
-			require.Less(t, time.Since(staged), time.Second)
+			require.Less(t, time.Since(enqueuedAt), time.Second)
 			time.Sleep(500 * time.Millisecond)
 		}
 	})
 }
 
-// halves routes a topic to two queues, as a hash exchange might. The first 900 messages go to the first queue.
-type halves struct{ *limited }
+// twoQueuePublisher routes a topic to two queues, as a hash exchange might. The first 900 messages go to the first queue.
+type twoQueuePublisher struct{ *limitedPublisher }
 
-func (h halves) PublishEach(topic string, messages ...*message.Message) []error {
+func (h twoQueuePublisher) PublishEach(topic string, messages ...*message.Message) []error {
 	errs := make([]error, len(messages))
 	for i, msg := range messages {
 		n, _ := strconv.Atoi(strings.TrimPrefix(msg.UUID, topic))
-		errs[i] = h.limited.PublishEach(strconv.FormatBool(n < 900), msg)[0]
+		queue := "second"
+		if n < 900 {
+			queue = "first"
+		}
+		errs[i] = h.limitedPublisher.PublishEach(queue, msg)[0]
 	}
 	return errs
 }
@@ -172,24 +191,29 @@ func (h halves) PublishEach(topic string, messages ...*message.Message) []error 
 // C6: a full queue does not block later messages of the same topic that go to another queue.
 func TestC6_OneOfTwoQueuesIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		publisher := halves{&limited{room: map[string]int{"false": 1000}, published: map[string][]time.Time{}}}
-		stage, end := forwarding(t, publisher, outboxstore.ForwarderConfig{})
-		defer end()
-		stage("t", "", 1000)
+		publisher := twoQueuePublisher{newLimitedPublisher()}
+		publisher.setRoom("second", 1000)
+		enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{})
+		defer stop()
+
+		enqueue(backlog{topic: "t", messages: 1000})
 		time.Sleep(15 * time.Minute)
-		_, published := publisher.counts("false")
-		assert.Equal(t, 100, published)
+
+		assert.Equal(t, 100, publisher.publishedTo("second"))
 	})
 }
 
-// lastOnly routes one message of a topic to a queue with room, and all others to a full queue.
-type lastOnly struct {
+// singleOutPublisher routes one message of a topic to the queue "last", and all others to the queue "full".
+type singleOutPublisher struct {
 	message.Publisher
 	uuid string
 }
 
-func (l lastOnly) Publish(_ string, messages ...*message.Message) error {
-	return l.Publisher.Publish(strconv.FormatBool(messages[0].UUID == l.uuid), messages...)
+func (l singleOutPublisher) Publish(_ string, messages ...*message.Message) error {
+	if messages[0].UUID == l.uuid {
+		return l.Publisher.Publish("last", messages...)
+	}
+	return l.Publisher.Publish("full", messages...)
 }
 
 // C6: the same refused messages do not probe a busy topic forever.
@@ -198,17 +222,22 @@ func TestC6_WaitingRowsTakeTurns(t *testing.T) {
 		t.Run(minRetry.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const rows, maxRetry = 20, time.Minute
-				queues := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
-				stage, end := forwarding(t, lastOnly{queues, "t19"}, outboxstore.ForwarderConfig{Workers: 1, MinRetry: minRetry, MaxRetry: maxRetry, MaxPause: maxRetry})
-				defer end()
+				queues := newLimitedPublisher()
+				publisher := singleOutPublisher{Publisher: queues, uuid: "t19"}
+				enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{
+					Workers:  1,
+					MinRetry: minRetry,
+					MaxRetry: maxRetry,
+					MaxPause: maxRetry,
+				})
+				defer stop()
 
-				stage("t", "", rows)
+				enqueue(backlog{topic: "t", messages: rows})
 				time.Sleep(2 * rows * maxRetry) // every row is refused, so the last needs a second turn
-				queues.set("true", 1)
+				queues.setRoom("last", 1)
 				time.Sleep(2 * rows * maxRetry)
 
-				_, published := queues.counts("true")
-				assert.Equal(t, 1, published)
+				assert.Equal(t, 1, queues.publishedTo("last"))
 			})
 		})
 	}
@@ -221,15 +250,17 @@ func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
 		source := outboxstore.NewMemory(work)
 		for i := range 10 {
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-				_, err := source.Append(ctx, outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(i), nil)})
+				_, err := source.Append(ctx, newEnvelope("t", strconv.Itoa(i)))
 				return err
 			}))
 		}
 
-		queues := &limited{room: map[string]int{"true": 1}, published: map[string][]time.Time{}}
+		queues := newLimitedPublisher()
+		queues.setRoom("last", 1)
+		publisher := singleOutPublisher{Publisher: queues, uuid: "9"}
 		published := 0
 		for run := 0; run < 1000 && published == 0; run++ { // the order is random, and about ten runs suffice
-			forwarder, err := outboxstore.NewForwarder(source, lastOnly{queues, "9"}, outboxstore.ForwarderConfig{})
+			forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)
 			published, err = forwarder.RunOnce(t.Context())
 			require.NoError(t, err)
@@ -243,23 +274,26 @@ func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
 // C6, C7: time spent behind an earlier message of the same ordering key does not increase a message's backoff.
 func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
-		stage, end := forwarding(t, publisher, outboxstore.ForwarderConfig{MinRetry: time.Second, MaxRetry: time.Hour, MaxPause: time.Hour})
-		defer end()
+		publisher := newLimitedPublisher()
+		enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{
+			MinRetry: time.Second,
+			MaxRetry: time.Hour,
+			MaxPause: time.Hour,
+		})
+		defer stop()
 
-		stage("t", "k", 2)
+		enqueue(backlog{topic: "t", orderingKey: "k", messages: 2})
 		time.Sleep(20 * time.Minute)
-		publisher.set("t", 1)
+		publisher.setRoom("t", 1)
 
 		testutil.EventuallyEqual(t, "the first message", 1, func() int {
-			_, published := publisher.counts("t")
-			return published
+			return publisher.publishedTo("t")
 		}, testutil.Within(2*time.Hour), testutil.Every(time.Second))
 
 		time.Sleep(5 * time.Second)
-		publisher.set("t", 1)
+		publisher.setRoom("t", 1)
 		time.Sleep(time.Minute)
-		_, published := publisher.counts("t")
-		assert.Equal(t, 2, published)
+
+		assert.Equal(t, 2, publisher.publishedTo("t"))
 	})
 }

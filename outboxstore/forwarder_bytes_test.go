@@ -1,7 +1,6 @@
 package outboxstore_test
 
 import (
-	"context"
 	"slices"
 	"strconv"
 	"testing"
@@ -21,13 +20,23 @@ import (
 func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 	for name, c := range map[string]struct {
 		batchBytes      int64
-		payloads        []int
+		payloads        []int // sizes in bytes
 		leased, pending int64
 	}{
-		"default":                {0, slices.Repeat([]int{1 << 20}, 40), 32, 8},
-		"configured":             {1000, slices.Repeat([]int{400}, 40), 6, 34},
-		"all oversized":          {1000, slices.Repeat([]int{5000}, 10), 2, 8},
-		"one oversized and slow": {1000, []int{5000, 0, 0, 0, 0, 0}, 6, 0},
+		"default": {payloads: slices.Repeat([]int{1 << 20}, 40), leased: 32, pending: 8},
+		"configured": {
+			batchBytes: 1000,
+			payloads:   slices.Repeat([]int{400}, 40),
+			leased:     6,
+			pending:    34,
+		},
+		"all oversized": {
+			batchBytes: 1000,
+			payloads:   slices.Repeat([]int{5000}, 10),
+			leased:     2,
+			pending:    8,
+		},
+		"one oversized and slow": {batchBytes: 1000, payloads: []int{5000, 0, 0, 0, 0, 0}, leased: 6, pending: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -41,35 +50,43 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 				}}
 
 				for i, size := range c.payloads {
-					_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "files", Message: message.NewMessage(strconv.Itoa(i), make([]byte, size))})
+					msg := message.NewMessage(strconv.Itoa(i), make([]byte, size))
+					_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "files", Message: msg})
 					require.NoError(t, err)
 				}
 
-				f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{BatchBytes: c.batchBytes, Workers: 1, Poll: time.Hour})
+				f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{
+					BatchBytes: c.batchBytes,
+					Workers:    1,
+					Poll:       time.Hour,
+				})
 				require.NoError(t, err)
-				ctx, stop := context.WithCancel(t.Context())
-				done := make(chan error)
-				go func() { done <- f.Run(ctx) }()
+				defer runForwarder(t, f)()
 
-				expect := func(leased, pending int64) {
+				statsWhenIdle := func() outboxstore.Stats {
 					synctest.Wait()
-					stats, err := store.Stats(ctx)
+					stats, err := store.Stats(t.Context())
 					require.NoError(t, err)
-					assert.Equal(t, leased, stats.Leased, "leased")
-					assert.Equal(t, pending, stats.Pending, "pending")
+					return stats
 				}
 
-				expect(c.leased, c.pending)
+				whileBlocked := statsWhenIdle()
 				close(gate)
-				expect(0, 0)
-				stop()
-				require.NoError(t, <-done)
+				atEnd := statsWhenIdle()
+
+				assert.Equal(t, c.leased, whileBlocked.Leased, "leased")
+				assert.Equal(t, c.pending, whileBlocked.Pending, "pending")
+				assert.Zero(t, atEnd.Leased, "leased at the end")
+				assert.Zero(t, atEnd.Pending, "pending at the end")
 			})
 		})
 	}
 }
 
 func TestD4_NegativeBatchBytesIsRejected(t *testing.T) {
-	_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), &fake.Publisher{}, outboxstore.ForwarderConfig{BatchBytes: -1})
+	store := outboxstore.NewMemory(uow.NewMemory())
+
+	_, err := outboxstore.NewForwarder(store, &fake.Publisher{}, outboxstore.ForwarderConfig{BatchBytes: -1})
+
 	require.ErrorContains(t, err, "ForwarderConfig.BatchBytes must not be negative, got -1; use 0 for the default")
 }

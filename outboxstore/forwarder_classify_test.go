@@ -30,20 +30,51 @@ func (p eachPublisher) PublishEach(topic string, messages ...*message.Message) [
 
 func TestC6_Classify(t *testing.T) {
 	always := func(class error) func(error) error { return func(error) error { return class } }
+
 	for name, c := range map[string]struct {
 		err      error
 		classify func(error) error
 		event    string
 		dead     int
 	}{
-		"rejected":                {errPartition, always(outboxstore.ErrRejected), "outbox_rejections_exhausted", 2},
-		"wrapped":                 {errPartition, outboxstore.Rejected, "outbox_rejections_exhausted", 2},
-		"busy":                    {errPartition, always(outboxstore.ErrBusy), "outbox_topic_busy", 0},
-		"unavailable":             {errPartition, always(outboxstore.ErrUnavailable), "outbox_broker_unavailable", 0},
-		"nil":                     {errPartition, always(nil), "outbox_failure_unclassified", 0},
-		"other error":             {errPartition, always(errors.New("other")), "outbox_failure_unclassified", 0},
-		"panic":                   {errPartition, func(error) error { panic("bug") }, "outbox_classify_panicked", 0},
-		"classified by publisher": {outboxstore.Busy(errPartition), outboxstore.Rejected, "outbox_topic_busy", 0},
+		"rejected": {
+			err:      errPartition,
+			classify: always(outboxstore.ErrRejected),
+			event:    "outbox_rejections_exhausted",
+			dead:     2,
+		},
+		"wrapped": {
+			err:      errPartition,
+			classify: outboxstore.Rejected,
+			event:    "outbox_rejections_exhausted",
+			dead:     2,
+		},
+		"busy": {
+			err:      errPartition,
+			classify: always(outboxstore.ErrBusy),
+			event:    "outbox_topic_busy",
+		},
+		"unavailable": {
+			err:      errPartition,
+			classify: always(outboxstore.ErrUnavailable),
+			event:    "outbox_broker_unavailable",
+		},
+		"nil": {err: errPartition, classify: always(nil), event: "outbox_failure_unclassified"},
+		"other error": {
+			err:      errPartition,
+			classify: always(errors.New("other")),
+			event:    "outbox_failure_unclassified",
+		},
+		"panic": {
+			err:      errPartition,
+			classify: func(error) error { panic("bug") },
+			event:    "outbox_classify_panicked",
+		},
+		"classified by publisher": {
+			err:      outboxstore.Busy(errPartition),
+			classify: outboxstore.Rejected,
+			event:    "outbox_topic_busy",
+		},
 	} {
 		for _, method := range []string{"Publish", "PublishEach"} {
 			t.Run(name+"/"+method, func(t *testing.T) {
@@ -56,7 +87,8 @@ func TestC6_Classify(t *testing.T) {
 					}
 
 					o.addBad(2)
-					defer o.run(outboxstore.ForwarderConfig{Classifier: outboxstore.ClassifierFunc(c.classify), Logger: log})()
+					cfg := outboxstore.ForwarderConfig{Classifier: outboxstore.ClassifierFunc(c.classify), Logger: log}
+					defer o.run(cfg)()
 
 					time.Sleep(time.Second)
 					if c.dead > 0 {
@@ -64,13 +96,12 @@ func TestC6_Classify(t *testing.T) {
 					}
 
 					time.Sleep(2 * time.Minute)
-					o.end()
+					o.endOutage()
 					time.Sleep(time.Minute)
 
 					assert.True(t, log.Has("error", "event="+c.event), "%s", log)
 
-					published, _, _ := o.observe()
-					assert.Len(t, published, 2-c.dead)
+					assert.Len(t, o.publishedBad(), 2-c.dead)
 					require.Len(t, o.dead(), c.dead)
 
 					for _, row := range o.dead() {
@@ -92,9 +123,13 @@ func TestC10_ClassifyIsSkippedForAnInterruptedPublish(t *testing.T) {
 		})
 
 		o.addBad(1)
-		stop := o.run(outboxstore.ForwarderConfig{Classifier: outboxstore.ClassifierFunc(outboxstore.Rejected), MaxRejections: 1})
+		stop := o.run(outboxstore.ForwarderConfig{
+			Classifier:    outboxstore.ClassifierFunc(outboxstore.Rejected),
+			MaxRejections: 1,
+		})
 		time.Sleep(time.Second)
 		stop()
+
 		assert.Empty(t, o.dead())
 	})
 }
@@ -105,14 +140,16 @@ func TestC7_PublisherReadsTheOrderingKey(t *testing.T) {
 	o.add("orders", "order-1", "keyed")
 	o.add("orders", "", "unkeyed")
 
-	forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(topic string, messages ...*message.Message) error {
+	publisher := fake.PublisherFunc(func(topic string, messages ...*message.Message) error {
 		keys[messages[0].UUID] = outboxstore.FromMessage(topic, messages[0]).OrderingKey
 		return nil
-	}), outboxstore.ForwarderConfig{})
+	})
+	forwarder, err := outboxstore.NewForwarder(o.store, publisher, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
+
 	assert.Equal(t, map[string]string{"keyed": "order-1", "unkeyed": ""}, keys)
 }
 
@@ -121,9 +158,14 @@ func TestC12_DeadCounterIncludesPanics(t *testing.T) {
 		o := newPartialOutage(t, nil)
 		reader := sdkmetric.NewManualReader()
 		o.addBad(1)
-		forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(string, ...*message.Message) error { panic("bug") }),
-			outboxstore.ForwarderConfig{MaxRejections: limit, MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))})
+
+		panicking := fake.PublisherFunc(func(string, ...*message.Message) error { panic("bug") })
+		forwarder, err := outboxstore.NewForwarder(o.store, panicking, outboxstore.ForwarderConfig{
+			MaxRejections: limit,
+			MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)),
+		})
 		require.NoError(t, err)
+
 		require.Panics(t, func() { _, _ = forwarder.RunOnce(t.Context()) })
 		require.Len(t, o.dead(), int(want))
 

@@ -28,7 +28,11 @@ func (*keepingPublisher) Close() error { return nil }
 func TestPublishedMessageKeepsItsContextWithAnySource(t *testing.T) {
 	store := outboxstore.NewMemory(uow.NewMemory())
 	publisher := &keepingPublisher{}
-	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", OrderingKey: "key", Message: message.NewMessage("1", nil)})
+	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{
+		Topic:       "orders",
+		OrderingKey: "key",
+		Message:     message.NewMessage("1", nil),
+	})
 	require.NoError(t, err)
 
 	forwarder, err := outboxstore.NewForwarder(lookalikeSource{store}, publisher, outboxstore.ForwarderConfig{})

@@ -20,13 +20,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// hanging is a publisher that blocks on the message "hang" until release is closed.
-type hanging struct {
+// hangingPublisher is a publisher that blocks on the message "hang" until release is closed.
+type hangingPublisher struct {
 	release chan struct{}
-	got     chan string
+	got     chan string // the IDs of the other messages
 }
 
-func (h hanging) Publish(_ string, messages ...*message.Message) error {
+func newHangingPublisher() hangingPublisher {
+	return hangingPublisher{release: make(chan struct{}), got: make(chan string, 100)}
+}
+
+func (h hangingPublisher) Publish(_ string, messages ...*message.Message) error {
 	if messages[0].UUID == "hang" {
 		<-h.release
 		return nil
@@ -34,15 +38,16 @@ func (h hanging) Publish(_ string, messages ...*message.Message) error {
 	h.got <- messages[0].UUID
 	return nil
 }
-func (hanging) Close() error { return nil }
 
-// counting counts the claims of the row that hangs.
-type counting struct {
+func (hangingPublisher) Close() error { return nil }
+
+// claimCounter counts the claims of the row that hangs.
+type claimCounter struct {
 	*outboxstore.Memory
 	claims atomic.Int32
 }
 
-func (c *counting) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (c *claimCounter) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	claimed, err := c.Memory.Claim(ctx, r)
 	for _, row := range claimed {
 		if row.Envelope.Message.UUID == "hang" {
@@ -54,7 +59,7 @@ func (c *counting) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]out
 
 // awaitThirdClaim waits until the row that hangs has been claimed three times. Its timeout is shorter than the
 // default lease, so that only the test's short lease can cause the claims.
-func (c *counting) awaitThirdClaim() error {
+func (c *claimCounter) awaitThirdClaim() error {
 	return testutil.Poll("the third claim of the row that hangs", func() error {
 		if claims := c.claims.Load(); claims < 3 {
 			return fmt.Errorf("got %d claims", claims)
@@ -65,9 +70,8 @@ func (c *counting) awaitThirdClaim() error {
 
 // C5: a blocked Publish call occupies only one worker, however often the row's lease expires.
 func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
-	work := uow.NewMemory()
-	source := &counting{Memory: outboxstore.NewMemory(work)}
-	publisher := hanging{make(chan struct{}), make(chan string, 1)}
+	source := &claimCounter{Memory: outboxstore.NewMemory(uow.NewMemory())}
+	publisher := newHangingPublisher()
 	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{
 		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Millisecond, Poll: 5 * time.Millisecond,
 	})
@@ -86,25 +90,19 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 		<-stopped
 	}()
 
-	stage := func(id string) {
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			return source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, nil))
-		}))
-	}
-
-	stage("hang")
+	publishOrders(t, source.Memory, "hang")
 	require.NoError(t, source.awaitThirdClaim())
 
-	stage("good")
+	publishOrders(t, source.Memory, "good")
 
 	got := testutil.Receive(t, "a message from the other worker", publisher.got, testutil.Within(20*time.Second))
 	require.Equal(t, "good", got)
 }
 
-// away is a Source whose lease renewals fail as if the database were unavailable.
-type away struct{ *counting }
+// unrenewableSource is a Source whose lease renewals fail as if the database were unavailable.
+type unrenewableSource struct{ *claimCounter }
 
-func (away) Renew(context.Context, []outboxstore.Lease, time.Duration) (int, error) {
+func (unrenewableSource) Renew(context.Context, []outboxstore.Lease, time.Duration) (int, error) {
 	return 0, errors.New("the database is away")
 }
 
@@ -112,8 +110,8 @@ func (away) Renew(context.Context, []outboxstore.Lease, time.Duration) (int, err
 // not overtake that row. They are published once Publish returns.
 func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 	work := uow.NewMemory()
-	source := away{&counting{Memory: outboxstore.NewMemory(work)}}
-	publisher := hanging{make(chan struct{}), make(chan string, 10)}
+	source := unrenewableSource{&claimCounter{Memory: outboxstore.NewMemory(work)}}
+	publisher := newHangingPublisher()
 	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{
 		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Hour, Poll: 5 * time.Millisecond,
 	})
@@ -136,11 +134,12 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 		defer close(stopped)
 		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
 	}()
-
 	defer func() { cancel(); <-stopped }()
+
 	claimErr := source.awaitThirdClaim()
 	overtaken := len(publisher.got)
 	close(publisher.release)
+
 	require.NoError(t, claimErr, "the row comes again before its publisher's time is up")
 	require.Zero(t, overtaken, "the later row has overtaken")
 
@@ -148,64 +147,65 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 	require.Equal(t, "later", got)
 }
 
-// C5: when Publish blocks, the forwarder releases the later rows of that ordering key, so that it has room to claim other keys.
+// C5: when Publish blocks, the forwarder releases the later rows of that ordering key, so that it has room to
+// claim other keys.
 func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
 		source := outboxstore.NewMemory(work)
-		publisher := hanging{make(chan struct{}), make(chan string, 100)}
+		publisher := newHangingPublisher()
 
-		stage := func(topic, id, key string) {
+		// Each topic is also the ordering key of its messages.
+		enqueue := func(topic, id string) {
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				msg := message.NewMessageWithContext(ctx, id, nil)
-				outboxstore.SetOrderingKey(msg, key)
+				outboxstore.SetOrderingKey(msg, topic)
 				return source.Publisher().Publish(topic, msg)
 			}))
 		}
 
-		first := &pausable{Memory: source}
+		first := &pausableSource{Memory: source}
 		forwarder, err := outboxstore.NewForwarder(first, publisher, outboxstore.ForwarderConfig{Batch: 5})
 		require.NoError(t, err)
 
 		for _, topic := range []string{"a", "b"} {
-			stage(topic, "hang", topic)
+			enqueue(topic, "hang")
 			for range 4 {
-				stage(topic, watermill.NewUUID(), topic)
+				enqueue(topic, watermill.NewUUID())
 			}
 		}
 
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- forwarder.Run(ctx) }()
+		stop := runForwarder(t, forwarder)
 		time.Sleep(time.Hour)
-		stage("c", "good", "c")
 
+		enqueue("c", "good")
 		time.Sleep(time.Minute)
 		assert.Len(t, publisher.got, 1, "the rows of two keys hold up all others")
 
-		other, err := outboxstore.NewForwarder(source, fake.PublisherFunc(func(string, ...*message.Message) error { return nil }), outboxstore.ForwarderConfig{})
+		working := fake.PublisherFunc(func(string, ...*message.Message) error { return nil })
+		other, err := outboxstore.NewForwarder(source, working, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
 		published := 0
 		first.paused.Store(true) // otherwise it may win every race for an expired lease
 
 		for range 1000 {
-			n, err := other.RunOnce(ctx)
+			n, err := other.RunOnce(t.Context())
 			require.NoError(t, err)
 			published += n
 			time.Sleep(time.Second)
 		}
 
 		assert.Equal(t, 10, published+len(publisher.got)-1, "another forwarder takes the keys over")
+
 		close(publisher.release)
-		cancel()
-		require.NoError(t, <-ended)
+		stop()
 	})
 }
 
-// lossy is a Source that loses every lease at renewal, as if other forwarders had claimed the rows.
-type lossy struct{ *outboxstore.Memory }
+// leaseLosingSource is a Source that loses every lease at renewal, as if other forwarders had claimed the rows.
+type leaseLosingSource struct{ *outboxstore.Memory }
 
-func (l lossy) Renew(ctx context.Context, leases []outboxstore.Lease, _ time.Duration) (int, error) {
+func (l leaseLosingSource) Renew(ctx context.Context, leases []outboxstore.Lease, _ time.Duration) (int, error) {
 	for _, lease := range leases { // releasing a row invalidates its lease token
 		_, _ = l.Release(ctx, []outboxstore.Release{{Lease: lease}})
 	}
@@ -215,21 +215,13 @@ func (l lossy) Renew(ctx context.Context, leases []outboxstore.Lease, _ time.Dur
 // D5: Run returns after cancellation, even if every worker is blocked and leases were lost repeatedly.
 func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := lossy{outboxstore.NewMemory(work)}
+		source := leaseLosingSource{outboxstore.NewMemory(uow.NewMemory())}
 		release := make(chan struct{})
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error { <-release; return nil })
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Batch: 5, Workers: 1})
 		require.NoError(t, err)
 
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			for range 20 {
-				if err := source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, watermill.NewUUID(), nil)); err != nil {
-					return err
-				}
-			}
-			return nil
-		}))
+		publishOrders(t, source.Memory, numberedIDs(20)...)
 
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -245,13 +237,13 @@ func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 	})
 }
 
-// pausable claims no rows while paused. It still renews leases.
-type pausable struct {
+// pausableSource claims no rows while paused. It still renews leases.
+type pausableSource struct {
 	*outboxstore.Memory
 	paused atomic.Bool
 }
 
-func (p *pausable) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (p *pausableSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if p.paused.Load() {
 		return nil, nil
 	}

@@ -22,8 +22,7 @@ import (
 // C6: a message that always breaks the broker connection is retried after the other messages, so they are published.
 func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := outboxstore.NewMemory(work)
+		source := outboxstore.NewMemory(uow.NewMemory())
 
 		var cuts, published atomic.Int32
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
@@ -46,26 +45,17 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
 
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			for i := range 100 {
-				if err := source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, strconv.Itoa(i), nil)); err != nil {
-					return err
-				}
-			}
-			return nil
-		}))
+		publishOrders(t, source, numberedIDs(100)...)
 
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- forwarder.Run(ctx) }()
+		stop := runForwarder(t, forwarder)
 		time.Sleep(10 * time.Minute)
 		assert.EqualValues(t, 99, published.Load())
 
-		cancel()
-		require.NoError(t, <-ended)
+		stop()
+
 		stats, err := source.Stats(t.Context())
 		require.NoError(t, err)
-		require.EqualValues(t, 1, stats.Pending, "it counts as nobody's fault")
+		require.EqualValues(t, 1, stats.Pending, "an outage makes no row dead")
 	})
 }
 
@@ -73,24 +63,16 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 	for rows := range 4 {
 		synctest.Test(t, func(t *testing.T) {
-			work := uow.NewMemory()
-			source := outboxstore.NewMemory(work)
-			publisher := fake.PublisherFunc(func(string, ...*message.Message) error { return outboxstore.Unavailable(errors.New("no route")) })
+			source := outboxstore.NewMemory(uow.NewMemory())
+			publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
+				return outboxstore.Unavailable(errors.New("no route"))
+			})
 			forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)
 
-			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-				for i := range rows + 1 {
-					if err := source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, strconv.Itoa(i), nil)); err != nil {
-						return err
-					}
-				}
-				return nil
-			}))
+			publishOrders(t, source, numberedIDs(rows+1)...)
 
-			ctx, cancel := context.WithCancel(t.Context())
-			ended := make(chan error)
-			go func() { ended <- forwarder.Run(ctx) }()
+			stop := runForwarder(t, forwarder)
 
 			for minute := time.Minute; minute < 10*time.Minute; minute += time.Minute {
 				time.Sleep(time.Minute)
@@ -99,26 +81,26 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 				require.GreaterOrEqual(t, stats.OldestAge, minute)
 			}
 
-			cancel()
-			require.NoError(t, <-ended)
+			stop()
 		})
 	}
 }
 
 // The logged count includes the current rejection, so it matches the row that the CLI shows.
 func TestC5_LogCountsTheRefusal(t *testing.T) {
-	work := uow.NewMemory()
-	source := outboxstore.NewMemory(work)
+	source := outboxstore.NewMemory(uow.NewMemory())
 	log := testlog.New()
-	publisher := fake.PublisherFunc(func(string, ...*message.Message) error { return outboxstore.Rejected(errors.New("no")) })
-	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{MaxRejections: 1, Logger: log})
+	publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
+		return outboxstore.Rejected(errors.New("no"))
+	})
+	cfg := outboxstore.ForwarderConfig{MaxRejections: 1, Logger: log}
+	forwarder, err := outboxstore.NewForwarder(source, publisher, cfg)
 	require.NoError(t, err)
-	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-		return source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "m", nil))
-	}))
+	publishOrders(t, source, "m")
 
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
+
 	require.True(t, log.Has("error", "refused too often", "rejections=1"), "%s", log)
 }
 
@@ -126,8 +108,7 @@ func TestC5_LogCountsTheRefusal(t *testing.T) {
 func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 	for _, failing := range []int{60, 600} {
 		synctest.Test(t, func(t *testing.T) {
-			work := uow.NewMemory()
-			source := outboxstore.NewMemory(work)
+			source := outboxstore.NewMemory(uow.NewMemory())
 
 			published := make(chan time.Time, 1)
 			publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
@@ -151,13 +132,10 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 			}
 
 			began := time.Now()
-			ctx, cancel := context.WithCancel(t.Context())
-			ended := make(chan error)
-			go func() { ended <- forwarder.Run(ctx) }()
+			stop := runForwarder(t, forwarder)
 			assert.Less(t, (<-published).Sub(began), 2*time.Minute) // measured on the fake clock
 
-			cancel()
-			require.NoError(t, <-ended)
+			stop()
 		})
 	}
 }
@@ -165,8 +143,7 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 // C10: a Publish call that the forwarder cancels at shutdown does not count as a rejection, whichever error it returns.
 func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := outboxstore.NewMemory(work)
+		source := outboxstore.NewMemory(uow.NewMemory())
 
 		begun := make(chan bool)
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
@@ -178,23 +155,24 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 			return errors.New("the client is closing")
 		})
 
-		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Workers: 2, DrainTimeout: time.Millisecond})
+		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{
+			Workers:      2,
+			DrainTimeout: time.Millisecond,
+		})
 		require.NoError(t, err)
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- forwarder.Run(ctx) }()
+		stop := runForwarder(t, forwarder)
 
-		for _, id := range []string{"held", "first"} {
-			_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)})
-			require.NoError(t, err)
-			if id == "held" {
-				<-begun
-			}
-		}
+		_, err = source.AppendOwn(t.Context(), newEnvelope("orders", "held"))
+		require.NoError(t, err)
+		<-begun
+
+		// A success in the meantime shows that the broker is available, so a failure could count as a rejection.
+		_, err = source.AppendOwn(t.Context(), newEnvelope("orders", "first"))
+		require.NoError(t, err)
 
 		time.Sleep(time.Second)
-		cancel()
-		require.NoError(t, <-ended)
+		stop()
+
 		rows, err := source.List(t.Context(), outboxstore.Filter{State: outboxstore.Pending})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)
@@ -230,13 +208,10 @@ func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 			return nil
 		}))
 
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- forwarder.Run(ctx) }()
+		stop := runForwarder(t, forwarder)
 		time.Sleep(30 * time.Second)
 		assert.EqualValues(t, 100, published.Load())
 
-		cancel()
-		require.NoError(t, <-ended)
+		stop()
 	})
 }

@@ -1,7 +1,6 @@
 package outboxstore_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -72,21 +71,18 @@ func (o *partialOutage) Close() error { return nil }
 func (o *partialOutage) run(cfg outboxstore.ForwarderConfig) (stop func()) {
 	forwarder, err := outboxstore.NewForwarder(o.store, o.publisher, cfg)
 	require.NoError(o.t, err)
-	ctx, cancel := context.WithCancel(o.t.Context())
-	done := make(chan error)
-	go func() { done <- forwarder.Run(ctx) }()
-
-	return func() {
-		cancel()
-		require.NoError(o.t, <-done)
-	}
+	return runForwarder(o.t, forwarder)
 }
 
+// add adds messages with an ordering key, which may be empty.
 func (o *partialOutage) add(topic, key string, ids ...string) {
 	var envelopes []outboxstore.Envelope
 	for _, id := range ids {
-		envelopes = append(envelopes, outboxstore.Envelope{Topic: topic, OrderingKey: key, Message: message.NewMessage(id, nil)})
+		envelope := newEnvelope(topic, id)
+		envelope.OrderingKey = key
+		envelopes = append(envelopes, envelope)
 	}
+
 	_, err := o.store.AppendOwn(o.t.Context(), envelopes...)
 	require.NoError(o.t, err)
 }
@@ -101,9 +97,15 @@ func (o *partialOutage) addBad(n int) {
 	o.add("orders", "", ids...)
 }
 
-// traffic adds a healthy message to topic at each interval, for the duration d.
-func (o *partialOutage) traffic(topic string, interval, d time.Duration) {
-	for range d / interval {
+// traffic is a series of healthy messages.
+type traffic struct {
+	topic          string
+	every, lasting time.Duration
+}
+
+// send adds the messages of a series, and returns at its end.
+func (o *partialOutage) send(series traffic) {
+	for range series.lasting / series.every {
 		o.added++
 		id := "good" + strconv.Itoa(o.added)
 
@@ -111,27 +113,40 @@ func (o *partialOutage) traffic(topic string, interval, d time.Duration) {
 		o.waiting[id] = time.Now()
 		o.mu.Unlock()
 
-		o.add(topic, "", id)
-		time.Sleep(interval)
+		o.add(series.topic, "", id)
+		time.Sleep(series.every)
 	}
 }
 
-func (o *partialOutage) end() {
+func (o *partialOutage) endOutage() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.err = nil
 }
 
-// observe returns the published "bad" messages, the number of failed publish calls, and the longest
-// wait of a healthy message.
-func (o *partialOutage) observe() (bad []string, failures int, slowest time.Duration) {
+// publishedBad returns the IDs of the published "bad" messages, in order.
+func (o *partialOutage) publishedBad() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	slowest = o.slowest
+	return o.bad
+}
+
+func (o *partialOutage) failedCalls() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.failures
+}
+
+// longestHealthyWait returns the longest time that a healthy message has waited, or is still waiting.
+func (o *partialOutage) longestHealthyWait() time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	longest := o.slowest
 	for _, added := range o.waiting {
-		slowest = max(slowest, time.Since(added))
+		longest = max(longest, time.Since(added))
 	}
-	return o.bad, o.failures, slowest
+	return longest
 }
 
 func (o *partialOutage) dead() []outboxstore.Row {
@@ -147,17 +162,17 @@ func TestC6_C7_PartialOutageKeepsTheOrder(t *testing.T) {
 
 		for range 2 { // the count continues after a restart
 			stop := o.run(outboxstore.ForwarderConfig{Poll: 5 * time.Second})
-			o.traffic("orders", 10*time.Second, time.Hour)
+			o.send(traffic{topic: "orders", every: 10 * time.Second, lasting: time.Hour})
 			stop()
 		}
 
 		defer o.run(outboxstore.ForwarderConfig{})()
-		o.end()
+		o.endOutage()
 		time.Sleep(35 * time.Second)
-		bad, _, slowest := o.observe()
-		assert.Equal(t, []string{"bad-created", "bad-paid", "bad-shipped"}, bad)
+
+		assert.Equal(t, []string{"bad-created", "bad-paid", "bad-shipped"}, o.publishedBad())
 		assert.Empty(t, o.dead())
-		assert.Less(t, slowest, time.Second)
+		assert.Less(t, o.longestHealthyWait(), time.Second)
 	})
 }
 
@@ -168,11 +183,41 @@ func TestC6_LimitDependsOnTheErrorClass(t *testing.T) {
 		rejections int
 		from, to   time.Duration // when the row becomes dead
 	}{
-		"unclassified":     {errPartition, outboxstore.ForwarderConfig{}, 360, 150 * time.Minute, 200 * time.Minute},
-		"longer backoff":   {errPartition, outboxstore.ForwarderConfig{MaxPause: time.Hour}, 36, 2 * time.Hour, 200 * time.Minute},
-		"explicit limit":   {errPartition, outboxstore.ForwarderConfig{MaxRejections: 5}, 5, time.Minute, 2 * time.Minute},
-		"explicit backoff": {errPartition, outboxstore.ForwarderConfig{MaxRejections: 10}, 10, 15 * time.Minute, 25 * time.Minute},
-		"rejected":         {outboxstore.Rejected(errPartition), outboxstore.ForwarderConfig{}, 5, time.Minute, 2 * time.Minute},
+		"unclassified": {
+			err:        errPartition,
+			cfg:        outboxstore.ForwarderConfig{},
+			rejections: 360,
+			from:       150 * time.Minute,
+			to:         200 * time.Minute,
+		},
+		"longer backoff": {
+			err:        errPartition,
+			cfg:        outboxstore.ForwarderConfig{MaxPause: time.Hour},
+			rejections: 36,
+			from:       2 * time.Hour,
+			to:         200 * time.Minute,
+		},
+		"explicit limit": {
+			err:        errPartition,
+			cfg:        outboxstore.ForwarderConfig{MaxRejections: 5},
+			rejections: 5,
+			from:       time.Minute,
+			to:         2 * time.Minute,
+		},
+		"explicit backoff": {
+			err:        errPartition,
+			cfg:        outboxstore.ForwarderConfig{MaxRejections: 10},
+			rejections: 10,
+			from:       15 * time.Minute,
+			to:         25 * time.Minute,
+		},
+		"rejected": {
+			err:        outboxstore.Rejected(errPartition),
+			cfg:        outboxstore.ForwarderConfig{},
+			rejections: 5,
+			from:       time.Minute,
+			to:         2 * time.Minute,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -188,7 +233,8 @@ func TestC6_LimitDependsOnTheErrorClass(t *testing.T) {
 					rows, err := o.store.List(t.Context(), outboxstore.Filter{Limit: 1})
 					require.NoError(t, err)
 					time.Sleep(time.Until(rows[0].Envelope.DueAt))
-					o.traffic("orders", time.Millisecond, time.Millisecond)
+
+					o.send(traffic{topic: "orders", every: time.Millisecond, lasting: time.Millisecond})
 					_, err = forwarder.RunOnce(t.Context())
 					require.NoError(t, err)
 				}
@@ -218,25 +264,23 @@ func TestC6_FailingBacklogDoesNotDelayHealthyMessages(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o := newPartialOutage(t, errPartition)
 				stop := o.run(outboxstore.ForwarderConfig{})
-				o.traffic(c.healthy, c.interval, c.interval)
+				o.send(traffic{topic: c.healthy, every: c.interval, lasting: c.interval})
 
 				for range c.bursts {
 					o.addBad(c.burst)
 					time.Sleep(min(c.interval/10, time.Minute))
-					o.traffic(c.healthy, c.interval, 3*c.interval)
+					o.send(traffic{topic: c.healthy, every: c.interval, lasting: 3 * c.interval})
 				}
 
 				stop()
 				defer o.run(outboxstore.ForwarderConfig{})()
 
-				o.traffic(c.healthy, c.interval, max(2*time.Minute, c.interval))
-				_, _, slowest := o.observe()
-				assert.Less(t, slowest, 5*time.Second)
+				o.send(traffic{topic: c.healthy, every: c.interval, lasting: max(2*time.Minute, c.interval)})
+				assert.Less(t, o.longestHealthyWait(), 5*time.Second)
 
-				o.end()
+				o.endOutage()
 				time.Sleep(70 * time.Second)
-				bad, _, _ := o.observe()
-				assert.Len(t, bad, c.burst*c.bursts)
+				assert.Len(t, o.publishedBad(), c.burst*c.bursts)
 			})
 		})
 	}
@@ -249,16 +293,14 @@ func TestC6_UnclassifiedOutageBacksOff(t *testing.T) {
 
 		o.addBad(100)
 		time.Sleep(2 * time.Minute)
-		_, before, _ := o.observe()
+
+		before := o.failedCalls()
 		time.Sleep(10 * time.Minute)
+		assert.Less(t, o.failedCalls()-before, 600, "less than one call per second")
 
-		_, after, _ := o.observe()
-		assert.Less(t, after-before, 600, "less than one call per second")
-
-		o.end()
+		o.endOutage()
 		time.Sleep(70 * time.Second)
-		bad, _, _ := o.observe()
-		assert.Len(t, bad, 100)
+		assert.Len(t, o.publishedBad(), 100)
 	})
 }
 
@@ -267,12 +309,13 @@ func TestC6_BusyTopicResumesSoon(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			o := newPartialOutage(t, outboxstore.Busy(errPartition))
 			defer o.run(outboxstore.ForwarderConfig{})()
+
 			o.addBad(20)
 			time.Sleep(outage)
-			o.end()
+
+			o.endOutage()
 			time.Sleep(45 * time.Second)
-			bad, _, _ := o.observe()
-			assert.Len(t, bad, 20, "after an outage of %s", outage)
+			assert.Len(t, o.publishedBad(), 20, "after an outage of %s", outage)
 		})
 	}
 }
@@ -288,21 +331,19 @@ func TestC15_UnavailablePartitionKeepsItsOrderWhileOthersContinue(t *testing.T) 
 			}
 
 			stop := o.run(cfg)
-			o.traffic("orders", time.Second, 2*time.Minute)
+			o.send(traffic{topic: "orders", every: time.Second, lasting: 2 * time.Minute})
 			stop()
 			defer o.run(cfg)()
 
-			o.traffic("orders", time.Second, 2*time.Minute)
-			_, _, slowest := o.observe()
-			assert.Less(t, slowest, 5*time.Second)
+			o.send(traffic{topic: "orders", every: time.Second, lasting: 2 * time.Minute})
+			assert.Less(t, o.longestHealthyWait(), 5*time.Second)
 
-			o.end()
+			o.endOutage()
 			time.Sleep(70 * time.Second)
-			bad, _, _ := o.observe()
 			assert.Empty(t, o.dead())
 
 			order := map[string]string{}
-			for _, id := range bad {
+			for _, id := range o.publishedBad() {
 				key, n, _ := strings.Cut(id, "/")
 				order[key] += n
 			}

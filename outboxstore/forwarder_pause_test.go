@@ -15,14 +15,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// refused is a Source whose rows have already been rejected a given number of times.
-type refused struct {
+// rejectedSource is a Source whose rows have already been rejected a given number of times.
+type rejectedSource struct {
 	*outboxstore.Memory
 	before int
 	delay  time.Duration
 }
 
-func (r *refused) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (r *rejectedSource) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	claimed, err := r.Memory.Claim(ctx, request)
 	for i := range claimed {
 		claimed[i].Rejections = r.before
@@ -30,7 +30,7 @@ func (r *refused) Claim(ctx context.Context, request outboxstore.ClaimRequest) (
 	return claimed, err
 }
 
-func (r *refused) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+func (r *rejectedSource) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	r.delay = rejections[0].Delay
 	return r.Memory.Reject(ctx, rejections)
 }
@@ -40,11 +40,14 @@ func TestC5_PauseAfterARefusalIsBounded(t *testing.T) {
 	const low, high = 5 * time.Second, 5 * time.Minute
 	for _, before := range []int{0, 1, 5, 6, 31, 32, 62, 63, 64, 1000, math.MaxInt32} {
 		work := uow.NewMemory()
-		source := &refused{Memory: outboxstore.NewMemory(work), before: before}
+		source := &rejectedSource{Memory: outboxstore.NewMemory(work), before: before}
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			return source.Publisher().Publish("t", message.NewMessageWithContext(ctx, "m", nil))
 		}))
-		forwarder, err := outboxstore.NewForwarder(source, fake.Failing(outboxstore.Rejected(errors.New("no"))), outboxstore.ForwarderConfig{MinRetry: low, MaxRetry: high})
+
+		rejecting := fake.Failing(outboxstore.Rejected(errors.New("no")))
+		cfg := outboxstore.ForwarderConfig{MinRetry: low, MaxRetry: high}
+		forwarder, err := outboxstore.NewForwarder(source, rejecting, cfg)
 		require.NoError(t, err)
 
 		_, err = forwarder.RunOnce(t.Context())

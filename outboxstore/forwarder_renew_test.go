@@ -30,7 +30,7 @@ func (s failingRenewals) Renew(context.Context, []outboxstore.Lease, time.Durati
 func TestFailedRenewalLogsItsRetryDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := failingRenewals{Memory: outboxstore.NewMemory(uow.NewMemory()), calledAt: make(chan time.Time, 10)}
-		_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("slow", nil)})
+		_, err := source.AppendOwn(t.Context(), newEnvelope("orders", "slow"))
 		require.NoError(t, err)
 
 		ctx, stop := context.WithCancel(t.Context())
@@ -44,6 +44,7 @@ func TestFailedRenewalLogsItsRetryDelay(t *testing.T) {
 
 		done := make(chan error)
 		go func() { done <- forwarder.Run(ctx) }()
+
 		failedAt := <-source.calledAt
 		retriedAt := <-source.calledAt
 		stop()

@@ -16,14 +16,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// stopped is a Source that simulates a process stall after the first claim, for longer than the lease.
-type stopped struct{ away }
+// stallingSource is a Source that simulates a process stall after the first claim, for longer than the lease.
+type stallingSource struct{ unrenewableSource }
 
-func (s stopped) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (s stallingSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if s.claims.Load() == 1 {
 		time.Sleep(time.Second) // let the forwarder process the first claim
 	}
-	claimed, err := s.away.Claim(ctx, r)
+	claimed, err := s.unrenewableSource.Claim(ctx, r)
 	if s.claims.Load() == 1 {
 		time.Sleep(r.Lease + time.Second)
 	}
@@ -34,8 +34,7 @@ func (s stopped) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outbo
 // before it is published.
 func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := stopped{away{&counting{Memory: outboxstore.NewMemory(work)}}}
+		source := stallingSource{unrenewableSource{&claimCounter{Memory: outboxstore.NewMemory(uow.NewMemory())}}}
 		claimsWhenPublished := make(chan int32, 1)
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 			claimsWhenPublished <- source.claims.Load()
@@ -44,17 +43,11 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			return source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "hang", nil))
-		}))
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
+		publishOrders(t, source.Memory, "hang") // the source counts the claims of this ID
 
-		go func() { ended <- forwarder.Run(ctx) }()
+		defer runForwarder(t, forwarder)()
+
 		assert.EqualValues(t, 2, <-claimsWhenPublished)
-
-		cancel()
-		require.NoError(t, <-ended)
 	})
 }
 
@@ -62,21 +55,20 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 // count as a rejection.
 func TestC6_PublisherThatEndsWithTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		store := outboxstore.NewMemory(work)
+		store := outboxstore.NewMemory(uow.NewMemory())
 		ctx, cancel := context.WithCancel(t.Context())
-		forwarder, err := outboxstore.NewForwarder(store, fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
+		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			if messages[0].UUID == "fast" {
 				time.Sleep(1500 * time.Millisecond)
 				return nil
 			}
 			<-ctx.Done()
 			return errors.New("publisher: shutting down")
-		}), outboxstore.ForwarderConfig{})
+		})
+
+		forwarder, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			return store.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "slow", nil), message.NewMessageWithContext(ctx, "fast", nil))
-		}))
+		publishOrders(t, store, "slow", "fast")
 		ended := make(chan error)
 		go func() { ended <- forwarder.Run(ctx) }()
 		time.Sleep(time.Second)

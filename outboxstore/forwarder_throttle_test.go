@@ -19,21 +19,20 @@ func TestC6_BurstsOfFailuresDoNotStarveTheirTopic(t *testing.T) {
 				o := newPartialOutage(t, errPartition)
 				defer o.run(outboxstore.ForwarderConfig{})()
 
-				o.traffic(earlier, time.Second, time.Second)
+				o.send(traffic{topic: earlier, every: time.Second, lasting: time.Second})
 				o.add("orders", "a", "bad-created", "bad-paid", "bad-shipped")
 
 				for range 4 {
 					o.addBad(100)
-					o.traffic("orders", time.Second, 10*time.Second)
+					o.send(traffic{topic: "orders", every: time.Second, lasting: 10 * time.Second})
 				}
 
-				o.traffic("orders", 5*time.Second, 30*time.Second)
-				_, _, slowest := o.observe()
-				assert.Less(t, slowest, limit)
+				o.send(traffic{topic: "orders", every: 5 * time.Second, lasting: 30 * time.Second})
+				assert.Less(t, o.longestHealthyWait(), limit)
 
-				o.end()
+				o.endOutage()
 				time.Sleep(70 * time.Second)
-				bad, _, _ := o.observe()
+				bad := o.publishedBad()
 				assert.Len(t, bad, 403)
 
 				var keyed []string
@@ -54,11 +53,12 @@ func TestC6_DelayedRowsDoNotCountAsFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newPartialOutage(t, errPartition)
 		defer o.run(outboxstore.ForwarderConfig{MaxPause: 5 * time.Second})()
-		o.traffic("audit", time.Second, time.Second)
+		o.send(traffic{topic: "audit", every: time.Second, lasting: time.Second})
+
 		o.addBad(500)
-		o.traffic("orders", time.Second, time.Second)
-		o.traffic("audit", 5*time.Second, time.Minute)
-		_, _, slowest := o.observe()
-		assert.Less(t, slowest, 50*time.Second)
+		o.send(traffic{topic: "orders", every: time.Second, lasting: time.Second})
+		o.send(traffic{topic: "audit", every: 5 * time.Second, lasting: time.Minute})
+
+		assert.Less(t, o.longestHealthyWait(), 50*time.Second)
 	})
 }

@@ -29,18 +29,17 @@ func (s threeMinuteClaims) Claim(ctx context.Context, _ outboxstore.ClaimRequest
 
 func TestA19_ClaimTimeoutGrowsUntilAClaimFinishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := threeMinuteClaims{outboxstore.NewMemory(uow.NewMemory()), make(chan time.Duration, 1)}
-		f, err := outboxstore.NewForwarder(source, gochannel.NewGoChannel(gochannel.Config{}, nil), outboxstore.ForwarderConfig{})
+		source := threeMinuteClaims{Source: outboxstore.NewMemory(uow.NewMemory()), took: make(chan time.Duration, 1)}
+		publisher := gochannel.NewGoChannel(gochannel.Config{}, nil)
+		f, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
-		ctx, cancel := context.WithCancel(t.Context())
-		stopped := make(chan error, 1)
-		go func() { stopped <- f.Run(ctx) }()
+
+		stop := runForwarder(t, f)
 
 		for _, want := range []time.Duration{time.Minute, 2 * time.Minute, 3 * time.Minute, 3 * time.Minute} {
 			require.Equal(t, want, <-source.took)
 		}
 
-		cancel()
-		require.NoError(t, <-stopped)
+		stop()
 	})
 }

@@ -27,7 +27,9 @@ func TestC13_FilterIsValidated(t *testing.T) {
 		outboxstore.ExceptTopics(strings.Repeat("a", 256)): "at most 255",
 		outboxstore.ExceptTopics("*"):                      "excludes every topic",
 	} {
-		_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), fake.Sink(nil), outboxstore.ForwarderConfig{Topics: filter})
+		store := outboxstore.NewMemory(uow.NewMemory())
+
+		_, err := outboxstore.NewForwarder(store, fake.Sink(nil), outboxstore.ForwarderConfig{Topics: filter})
 		require.ErrorContains(t, err, "ForwarderConfig.Topics")
 		require.ErrorContains(t, err, want)
 	}
@@ -36,10 +38,10 @@ func TestC13_FilterIsValidated(t *testing.T) {
 	require.Zero(t, outboxstore.ExceptTopics())
 }
 
-// filterless drops the context of Claim, and with it the filter.
-type filterless struct{ outboxstore.Source }
+// filterlessSource drops the context of Claim, and with it the filter.
+type filterlessSource struct{ outboxstore.Source }
 
-func (s filterless) Claim(_ context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (s filterlessSource) Claim(_ context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	return s.Source.Claim(context.Background(), request)
 }
 
@@ -56,7 +58,10 @@ func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 		require.NoError(t, err)
 
 		start := time.Now()
-		f, err := outboxstore.NewForwarder(filterless{store}, published, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("ours"), Logger: log})
+		f, err := outboxstore.NewForwarder(filterlessSource{store}, published, outboxstore.ForwarderConfig{
+			Topics: outboxstore.OnlyTopics("ours"),
+			Logger: log,
+		})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
@@ -90,14 +95,16 @@ func TestC9_CommitWakesEveryForwarderOfAWrappedStore(t *testing.T) {
 
 		topics := []string{"a", "b", "c"}
 		for _, topic := range topics {
-			f, err := outboxstore.NewForwarder(&struct{ outboxstore.Source }{store}, published, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(topic)})
+			wrapped := &struct{ outboxstore.Source }{store}
+			cfg := outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(topic)}
+			f, err := outboxstore.NewForwarder(wrapped, published, cfg)
 			require.NoError(t, err)
 			running.Go(func() { assert.NoError(t, f.Run(ctx)) })
 		}
 
 		for _, topic := range []string{"a", "b", "c", "c", "c", "a"} {
 			synctest.Wait()
-			_, err := store.AppendOwn(ctx, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(time.Now().String(), nil)})
+			_, err := store.AppendOwn(ctx, newEnvelope(topic, time.Now().String()))
 			require.NoError(t, err)
 			synctest.Wait() // no time passes, so no forwarder polls
 			require.Len(t, published, 1)

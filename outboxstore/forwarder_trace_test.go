@@ -30,7 +30,10 @@ func TestC12_TraceOfTheProducer(t *testing.T) {
 	propagator := otel.GetTextMapPropagator()
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.TraceContext{})
-	t.Cleanup(func() { otel.SetTracerProvider(before); otel.SetTextMapPropagator(propagator) })
+	t.Cleanup(func() {
+		otel.SetTracerProvider(before)
+		otel.SetTextMapPropagator(propagator)
+	})
 
 	work := uow.NewMemory()
 	outbox := outboxstore.NewMemory(work)
@@ -45,6 +48,7 @@ func TestC12_TraceOfTheProducer(t *testing.T) {
 	require.NoError(t, err)
 	n, err := forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
+
 	require.Equal(t, 1, n)
 	require.Contains(t, publisher.Messages()[0].Metadata["traceparent"], producer.SpanContext().TraceID().String())
 
@@ -52,10 +56,13 @@ func TestC12_TraceOfTheProducer(t *testing.T) {
 	publish := ended[len(ended)-1]
 	require.Equal(t, "publish orders", publish.Name())
 	require.Subset(t, publish.Attributes(), []attribute.KeyValue{
-		attribute.String("messaging.system", "outboxstore_test"), attribute.String("messaging.operation.name", "publish"),
-		attribute.String("messaging.operation.type", "send"), attribute.String("messaging.destination.name", "orders"),
+		attribute.String("messaging.system", "outboxstore_test"),
+		attribute.String("messaging.operation.name", "publish"),
+		attribute.String("messaging.operation.type", "send"),
+		attribute.String("messaging.destination.name", "orders"),
 	})
 	require.Equal(t, producer.SpanContext().SpanID(), publish.Parent().SpanID())
+
 	for _, a := range publish.Attributes() {
 		require.NotContains(t, fmt.Sprint(a.Value.AsInterface()), "secret")
 	}

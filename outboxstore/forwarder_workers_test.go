@@ -18,49 +18,48 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// gauged is a publisher that counts its concurrent calls.
-type gauged struct {
+// gaugedPublisher is a publisher that counts its concurrent calls.
+type gaugedPublisher struct {
 	call func(*message.Message) error
 
-	mu                             sync.Mutex
-	calls, peak, published, failed int
+	mu      sync.Mutex
+	running int
+	counts  callCounts
 }
 
-func (g *gauged) Close() error { return nil }
+func (g *gaugedPublisher) Close() error { return nil }
 
-func (g *gauged) Publish(_ string, messages ...*message.Message) error {
+func (g *gaugedPublisher) Publish(_ string, messages ...*message.Message) error {
 	g.mu.Lock()
-	g.calls++
-	g.peak = max(g.peak, g.calls)
+	g.running++
+	g.counts.peak = max(g.counts.peak, g.running)
 	g.mu.Unlock()
 
 	err := g.call(messages[0])
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	g.calls--
+	g.running--
 	if err == nil {
-		g.published++
+		g.counts.published++
 	} else {
-		g.failed++
+		g.counts.failed++
 	}
 
 	return err
 }
 
-// take returns the counts since the last call.
-func (g *gauged) take() (peak, published, failed int) {
+// callCounts describes the calls of a period.
+type callCounts struct{ peak, published, failed int }
+
+// takeCounts returns the counts since its last call.
+func (g *gaugedPublisher) takeCounts() callCounts {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	peak = g.peak
-	published = g.published
-	failed = g.failed
-	g.peak = 0
-	g.published = 0
-	g.failed = 0
-
-	return peak, published, failed
+	counts := g.counts
+	g.counts = callCounts{}
+	return counts
 }
 
 func distantBroker(*message.Message) error {
@@ -68,62 +67,75 @@ func distantBroker(*message.Message) error {
 	return nil
 }
 
-// forwardBacklog forwards n messages with the given number of ordering keys until the test ends.
-func forwardBacklog(t *testing.T, publisher message.Publisher, workers, n, keys int) {
+// workload describes a backlog and its forwarder. Zero means no ordering keys, and the default number of workers.
+type workload struct{ messages, orderingKeys, workers int }
+
+// forwardBacklog forwards a backlog until the test ends.
+func forwardBacklog(t *testing.T, publisher message.Publisher, load workload) {
 	store := outboxstore.NewMemory(uow.NewMemory())
-	envelopes := make([]outboxstore.Envelope, n)
+	envelopes := make([]outboxstore.Envelope, load.messages)
 	for i := range envelopes {
 		envelopes[i] = outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(strconv.Itoa(i), nil)}
-		if keys > 0 {
-			envelopes[i].OrderingKey = strconv.Itoa(i % keys)
+		if load.orderingKeys > 0 {
+			envelopes[i].OrderingKey = strconv.Itoa(i % load.orderingKeys)
 		}
 	}
 
 	_, err := store.AppendOwn(t.Context(), envelopes...)
 	require.NoError(t, err)
-	f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Workers: workers})
+
+	f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Workers: load.workers})
 	require.NoError(t, err)
 
-	done := make(chan error)
-	go func() { done <- f.Run(t.Context()) }()
-	t.Cleanup(func() { require.NoError(t, <-done) })
+	t.Cleanup(runForwarder(t, f))
 }
 
 func TestC5_DefaultWorkersSuitThePublisher(t *testing.T) {
 	type withPool struct {
-		*gauged
+		*gaugedPublisher
 		db *sql.DB
 	}
 
 	type withInbox struct {
-		*gauged
+		*gaugedPublisher
 		inbox any
 	}
 
 	type decorated struct{ message.Publisher }
+
 	inbox, err := inboxstore.NewPublisher(inboxstore.NewMemory(uow.NewMemory()), inboxstore.PublisherConfig{})
 	require.NoError(t, err)
 
-	plain := func(g *gauged) message.Publisher { return g }
+	plain := func(g *gaugedPublisher) message.Publisher { return g }
 	for name, c := range map[string]struct {
-		wrap                func(*gauged) message.Publisher
+		wrap                func(*gaugedPublisher) message.Publisher
 		workers, keys, want int
 	}{
 		"broker":        {wrap: plain, want: 64},
 		"ordering keys": {wrap: plain, keys: 100, want: 64},
 		"8 workers":     {wrap: plain, workers: 8, want: 8},
 		"100 workers":   {wrap: plain, workers: 100, want: 100},
-		"wrapped pool":  {wrap: func(g *gauged) message.Publisher { return decorated{&withPool{g, new(sql.DB)}} }, want: 8},
-		"durable inbox": {wrap: func(g *gauged) message.Publisher { return withInbox{g, inbox} }, want: 8},
+		"wrapped pool": {
+			wrap: func(g *gaugedPublisher) message.Publisher {
+				return decorated{&withPool{gaugedPublisher: g, db: new(sql.DB)}}
+			},
+			want: 8,
+		},
+		"durable inbox": {
+			wrap: func(g *gaugedPublisher) message.Publisher { return withInbox{gaugedPublisher: g, inbox: inbox} },
+			want: 8,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := &gauged{call: distantBroker}
-				forwardBacklog(t, c.wrap(g), c.workers, 300, c.keys)
+				g := &gaugedPublisher{call: distantBroker}
+
+				forwardBacklog(t, c.wrap(g), workload{messages: 300, orderingKeys: c.keys, workers: c.workers})
 				time.Sleep(time.Second)
-				peak, published, _ := g.take()
-				require.Equal(t, 300, published)
-				require.Equal(t, c.want, peak)
+
+				counts := g.takeCounts()
+				require.Equal(t, 300, counts.published)
+				require.Equal(t, c.want, counts.peak)
 			})
 		})
 	}
@@ -133,18 +145,19 @@ func TestC5_DefaultWorkersDoNotTimeOutASerialPublisher(t *testing.T) {
 	for _, each := range []time.Duration{100 * time.Millisecond, 900 * time.Millisecond, 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			turn := make(chan struct{}, 1)
-			g := &gauged{call: func(msg *message.Message) error {
+			g := &gaugedPublisher{call: func(msg *message.Message) error {
 				turn <- struct{}{}
 				defer func() { <-turn }()
 				time.Sleep(each)
 				return context.Cause(msg.Context())
 			}}
 
-			forwardBacklog(t, g, 0, 100, 0)
+			forwardBacklog(t, g, workload{messages: 100})
 			time.Sleep(101 * each)
-			_, published, failed := g.take()
-			require.Equal(t, 100, published, each)
-			require.Zero(t, failed, each)
+
+			counts := g.takeCounts()
+			require.Equal(t, 100, counts.published, each)
+			require.Zero(t, counts.failed, each)
 		})
 	}
 }
@@ -152,33 +165,36 @@ func TestC5_DefaultWorkersDoNotTimeOutASerialPublisher(t *testing.T) {
 func TestC6_DefaultWorkersShrinkDuringAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		g := &gauged{call: func(msg *message.Message) error {
-			if since := time.Since(start); distantBroker(msg) == nil && since > 50*time.Millisecond && since < 10*time.Second {
+		g := &gaugedPublisher{call: func(msg *message.Message) error {
+			since := time.Since(start)
+			duringOutage := since > 50*time.Millisecond && since < 10*time.Second
+			if distantBroker(msg) == nil && duringOutage {
 				return errors.New("connection refused")
 			}
 			return nil
 		}}
-		forwardBacklog(t, g, 0, 600, 0)
+
+		forwardBacklog(t, g, workload{messages: 600})
 		time.Sleep(500 * time.Millisecond)
-		peak, before, _ := g.take()
-		require.Equal(t, 64, peak)
+		before := g.takeCounts()
+		require.Equal(t, 64, before.peak)
 
 		time.Sleep(9 * time.Second)
-		peak, _, failed := g.take()
-		require.Positive(t, failed)
-		require.LessOrEqual(t, peak, 8)
+		during := g.takeCounts()
+		require.Positive(t, during.failed)
+		require.LessOrEqual(t, during.peak, 8)
 
 		time.Sleep(time.Minute)
-		peak, after, _ := g.take()
-		require.Greater(t, peak, 8)
-		require.Equal(t, 600, before+after)
+		after := g.takeCounts()
+		require.Greater(t, after.peak, 8)
+		require.Equal(t, 600, before.published+after.published)
 	})
 }
 
 func TestC6_DefaultWorkersRarelyExceedTheLimitOfADestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slots := make(chan struct{}, 10)
-		g := &gauged{call: func(msg *message.Message) error {
+		g := &gaugedPublisher{call: func(msg *message.Message) error {
 			select {
 			case slots <- struct{}{}:
 				defer func() { <-slots }()
@@ -188,10 +204,11 @@ func TestC6_DefaultWorkersRarelyExceedTheLimitOfADestination(t *testing.T) {
 			}
 		}}
 
-		forwardBacklog(t, g, 0, 600, 0)
+		forwardBacklog(t, g, workload{messages: 600})
 		time.Sleep(time.Minute)
-		_, published, failed := g.take()
-		require.Less(t, failed, 20)
-		require.Equal(t, 600, published)
+
+		counts := g.takeCounts()
+		require.Less(t, counts.failed, 20)
+		require.Equal(t, 600, counts.published)
 	})
 }

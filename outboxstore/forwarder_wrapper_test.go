@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -14,14 +13,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// prefetching claims more rows with the context of Complete.
-type prefetching struct {
+// prefetchingSource claims more rows with the context of Complete.
+type prefetchingSource struct {
 	outboxstore.Source
 	rows []outboxstore.Claimed
 }
 
-func (s *prefetching) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (n int, err error) {
-	if s.rows, err = s.Claim(ctx, outboxstore.ClaimRequest{Owner: "prefetch", Limit: 5, Lease: time.Minute}); err != nil {
+func (s *prefetchingSource) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (n int, err error) {
+	s.rows, err = s.Claim(ctx, outboxstore.ClaimRequest{Owner: "prefetch", Limit: 5, Lease: time.Minute})
+	if err != nil {
 		return 0, err
 	}
 	return s.Source.Complete(ctx, leases, keep)
@@ -30,13 +30,17 @@ func (s *prefetching) Complete(ctx context.Context, leases []outboxstore.Lease, 
 func TestC13_FilterAppliesToAWrappersClaim(t *testing.T) {
 	store := outboxstore.NewMemory(uow.NewMemory())
 	for _, topic := range []string{"orders", "orders", "mail"} {
-		_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage(watermill.NewUUID(), nil)})
+		_, err := store.AppendOwn(t.Context(), newEnvelope(topic, watermill.NewUUID()))
 		require.NoError(t, err)
 	}
 
-	source := &prefetching{Source: store}
-	f, err := outboxstore.NewForwarder(source, make(fake.Sink, 3), outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("orders"), Batch: 1})
+	source := &prefetchingSource{Source: store}
+	f, err := outboxstore.NewForwarder(source, make(fake.Sink, 3), outboxstore.ForwarderConfig{
+		Topics: outboxstore.OnlyTopics("orders"),
+		Batch:  1,
+	})
 	require.NoError(t, err)
+
 	_, err = f.RunOnce(t.Context())
 	require.NoError(t, err)
 

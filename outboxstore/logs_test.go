@@ -14,19 +14,21 @@ func TestLogLinesNameTheirQueue(t *testing.T) {
 		noun, event string
 		consumer    any
 	}{
-		{outboxNames, "Outbox", "outbox", nil},
-		{consumerNames("billing"), "Inbox", "inbox", "billing"},
+		{of: outboxNames, noun: "Outbox", event: "outbox"},
+		{of: consumerNames("billing"), noun: "Inbox", event: "inbox", consumer: "billing"},
 	} {
 		logger := watermill.NewCaptureLogger()
 		f := &Forwarder{cfg: ForwarderConfig{Logger: logger}, names: c.of}
+
 		f.logError(logClaimFailed, errors.New("connection refused"), nil)
 		f.logInfo(logClaimRecovered, nil)
 
 		failed := logger.Captured()[watermill.ErrorLogLevel][0]
-		recovered := logger.Captured()[watermill.InfoLogLevel][0]
 		require.Equal(t, c.noun+" rows could not be claimed", failed.Msg)
 		require.Equal(t, c.event+"_claim_failed", failed.Fields["event"])
 		require.Equal(t, c.consumer, failed.Fields["consumer"])
+
+		recovered := logger.Captured()[watermill.InfoLogLevel][0]
 		require.Equal(t, c.noun+" rows can be claimed again", recovered.Msg)
 		require.Equal(t, c.event+"_claim_recovered", recovered.Fields["event"])
 		require.Equal(t, c.consumer, recovered.Fields["consumer"])

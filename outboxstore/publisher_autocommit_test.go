@@ -21,29 +21,52 @@ func TestAutoCommit(t *testing.T) {
 		return publisher.Publish("t", message.NewMessageWithContext(ctx, id, nil))
 	}
 
-	require.NoError(t, publish(t.Context(), "outside"))
-	require.ErrorIs(t, publisher.Publish("t", message.NewMessage("beside a conflict", nil), message.NewMessage("outside", []byte("other"))), outboxstore.ErrConflict)
+	// The subtests share the outbox, whose content is checked at the end.
+	t.Run("commits each call outside a transaction as a whole", func(t *testing.T) {
+		require.NoError(t, publish(t.Context(), "outside"))
 
-	var ended context.Context
-	require.ErrorIs(t, work.Do(t.Context(), func(ctx context.Context) error {
-		ended = ctx
-		require.NoError(t, publish(ctx, "rolled back"))
-		require.NoError(t, publish(uow.Detach(ctx), "detached"))
-		require.ErrorIs(t, publish(context.Background(), "lost context"), uow.ErrNoTransaction)
-		require.ErrorIs(t, publisher.Publish("t", message.NewMessageWithContext(ctx, "mixed", nil), message.NewMessage("mixed too", nil)), uow.ErrNoTransaction)
-		return errRollback
-	}), errRollback)
-	require.ErrorIs(t, publish(ended, "ended"), uow.ErrEnded)
+		conflicting := message.NewMessage("outside", []byte("other"))
+		err := publisher.Publish("t", message.NewMessage("beside a conflict", nil), conflicting)
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
+	})
 
-	require.NoError(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
-		require.ErrorIs(t, publish(ctx, "another unit of work"), uow.ErrNoTransaction)
-		return nil
-	}))
-	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-		return work.AfterEnd(ctx, func(bool) { require.NoError(t, publish(context.Background(), "after the commit")) })
-	}))
-	collecting, _ := outbox.Collect(t.Context())
-	require.NoError(t, publish(collecting, "buffered"))
+	t.Run("joins a transaction unless it is detached", func(t *testing.T) {
+		var ended context.Context
+		err := work.Do(t.Context(), func(ctx context.Context) error {
+			ended = ctx
+			require.NoError(t, publish(ctx, "rolled back"))
+			require.NoError(t, publish(uow.Detach(ctx), "detached"))
+			require.ErrorIs(t, publish(context.Background(), "lost context"), uow.ErrNoTransaction)
+
+			inside := message.NewMessageWithContext(ctx, "mixed", nil)
+			outside := message.NewMessage("mixed too", nil)
+			require.ErrorIs(t, publisher.Publish("t", inside, outside), uow.ErrNoTransaction)
+			return errRollback
+		})
+
+		require.ErrorIs(t, err, errRollback)
+		require.ErrorIs(t, publish(ended, "ended"), uow.ErrEnded)
+	})
+
+	t.Run("rejects the transaction of another unit of work", func(t *testing.T) {
+		require.NoError(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
+			require.ErrorIs(t, publish(ctx, "another unit of work"), uow.ErrNoTransaction)
+			return nil
+		}))
+	})
+
+	t.Run("commits in a hook after the transaction", func(t *testing.T) {
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			return work.AfterEnd(ctx, func(bool) {
+				require.NoError(t, publish(context.Background(), "after the commit"))
+			})
+		}))
+	})
+
+	t.Run("buffers a collected message", func(t *testing.T) {
+		collecting, _ := outbox.Collect(t.Context())
+		require.NoError(t, publish(collecting, "buffered"))
+	})
 
 	var stored []string
 	for _, row := range outbox.Take(func(outboxstore.Row) bool { return true }) {

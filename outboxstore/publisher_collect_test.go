@@ -12,13 +12,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// staging calls stage when a publisher first searches it for a transaction.
-type staging struct {
+// stagingContext calls stage when a publisher first searches it for a transaction.
+type stagingContext struct {
 	context.Context
 	stage func()
 }
 
-func (c *staging) Value(key any) any {
+func (c *stagingContext) Value(key any) any {
 	value := c.Context.Value(key)
 	if stage := c.stage; stage != nil && key == (txmark.TransactionsKey{}) {
 		c.stage = nil
@@ -33,8 +33,10 @@ func TestC1_PublishFailsIfItsBufferClosesMeanwhile(t *testing.T) {
 	outbox := outboxstore.NewMemory(work)
 	collecting, stage := outbox.Collect(t.Context())
 	other, _ := outbox.Collect(t.Context())
-	closing := &staging{other, func() { require.NoError(t, work.Do(t.Context(), stage)) }}
+	closing := &stagingContext{Context: other, stage: func() { require.NoError(t, work.Do(t.Context(), stage)) }}
+	late := message.NewMessageWithContext(collecting, "late", nil)
+	next := message.NewMessageWithContext(closing, "next", nil)
 
-	err := outbox.Publisher().Publish("t", message.NewMessageWithContext(collecting, "late", nil), message.NewMessageWithContext(closing, "next", nil))
+	err := outbox.Publisher().Publish("t", late, next)
 	require.ErrorIs(t, err, uow.ErrEnded)
 }

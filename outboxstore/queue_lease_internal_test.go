@@ -26,7 +26,8 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 	require.False(t, store.ordering.cursors.OfFilter(orders).BeginClaim(now).Full, "after an empty release")
 
 	// A failed release may have committed, so it rewinds the cursors too.
-	_, err = store.Release(storage.WithOptions(t.Context(), storage.Options{Filter: orders}), []Release{{Lease: Lease{Seq: 1, Receipt: "r"}}})
+	ordersCtx := storage.WithOptions(t.Context(), storage.Options{Filter: orders})
+	_, err = store.Release(ordersCtx, []Release{{Lease: Lease{Seq: 1, Receipt: "r"}}})
 	require.Error(t, err)
 
 	require.True(t, store.ordering.cursors.OfFilter(orders).BeginClaim(now).Full, "the released topic")
@@ -37,6 +38,7 @@ func TestCompletionNeedsFewLabels(t *testing.T) {
 	var c autocommitChooser
 	start := time.Now()
 	labels := map[string]bool{}
+
 	for now := start; now.Before(start.AddDate(0, 1, 0)); now = now.Add(time.Minute) {
 		name, label := c.choose(completeStatement{forSmallTable: "small", forLargeTable: "large"}, now)
 		if name == "large" {

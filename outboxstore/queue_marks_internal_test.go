@@ -15,11 +15,17 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 		now := time.Now()
 		for range 2 {
 			scan.RepeatFull()
-			c := unfilteredClaim{scan: &scan, pos: scan.BeginClaim(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
+			c := unfilteredClaim{
+				scan: &scan,
+				pos:  scan.BeginClaim(now.Add(-time.Hour)),
+				took: time.Hour,
+				rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}},
+			}
 			c.reportToCursor()
 		}
 
-		scan.Finish(cursor.Position{}, 0, true, now.Add(time.Hour)) // the queue stays busy
+		const took, foundRows = 0, true // the queue stays busy
+		scan.Finish(cursor.Position{}, took, foundRows, now.Add(time.Hour))
 		later := time.Now()
 		if !wantFull {
 			later = now // within the cooldown, however long this test stalls
@@ -34,8 +40,12 @@ func TestC8_ReleaseRewindsToItsFirstRow(t *testing.T) {
 		return &leasedRow{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}}
 	}
 	s := &forwarderSession{leased: map[int64]*leasedRow{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
+
 	due, seq := s.lowestDueAndSeq([]Lease{{Seq: 2}, {Seq: 3}})
-	require.Equal(t, []int64{20, 2}, []int64{due, seq})
+	require.EqualValues(t, 20, due)
+	require.EqualValues(t, 2, seq)
+
 	due, seq = s.lowestDueAndSeq([]Lease{{Seq: 2}, {Seq: 4}})
-	require.Equal(t, []int64{0, 0}, []int64{due, seq}, "with an unknown row")
+	require.Zero(t, due, "with an unknown row")
+	require.Zero(t, seq, "with an unknown row")
 }

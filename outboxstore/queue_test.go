@@ -15,12 +15,20 @@ import (
 // stored.sql must stay in sync.
 func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
-	consumerSubject := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
-	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
-	emptyPart := regexp.MustCompile(`(\S) +\)`)                                                                                                              // the spaces before the filters of a claim, which are empty in the outbox
-	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
+	consumerSubject := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, ` +
+		`| AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
+	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)` +
+		`| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
 
-	// With row locks, the renewal in stored.sql skips rows that a handler has locked. Compare only its assignment and conditions.
+	// The spaces before the filters of a claim, which are empty in the outbox.
+	emptyPart := regexp.MustCompile(`(\S) +\)`)
+
+	// MySQL's walk through the ordering keys.
+	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION` +
+		`.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`)
+
+	// With row locks, the renewal in stored.sql skips rows that a handler has locked.
+	// Compare only its assignment and conditions.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
 
 	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
@@ -29,41 +37,57 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 
 	// Only a queue reports expired leases. On SQLite, that takes the owner of each picked row.
 	expired := regexp.MustCompile(`,\s+(CASE WHEN (o\.)?attempt > 1 .*|g\.expired) AS lease_expired`)
-	picked := strings.NewReplacer("since, owner, bytes", "since, bytes", "oldest.since, o.lease_owner,", "oldest.since,", "picked(seq, owner)", "picked(seq)",
-		"SELECT seq, owner FROM (SELECT seq, owner,", "SELECT seq FROM (SELECT seq,")
+	picked := strings.NewReplacer(
+		"since, owner, bytes", "since, bytes",
+		"oldest.since, o.lease_owner,", "oldest.since,",
+		"picked(seq, owner)", "picked(seq)",
+		"SELECT seq, owner FROM (SELECT seq, owner,", "SELECT seq FROM (SELECT seq,",
+	)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		outbox, err := d.Load("outbox.sql")
 		require.NoError(t, err)
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
 
-		stored["claim_due_keys"] = strings.ReplaceAll(mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2"), "q.name", "$11")
-		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
+		ownKeys := mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2")
+		stored["claim_due_keys"] = strings.ReplaceAll(ownKeys, "q.name", "$11")
+		for _, name := range []string{
+			"reserve",
+			"before_claim",
+			"claim_bounded",
+			"claim_marked",
+			"claim_due_keys",
+			"release",
+			"renew",
+		} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
 			outbox[name] = keysAfter.ReplaceAllString(outbox[name], "$4")
 			stored[name] = keysAfter.ReplaceAllString(stored[name], "$4")
-			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
-			plain := consumerSubject.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
+			outboxWords := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
+
+			plain := asOutbox.Replace(inOrder.ReplaceAllString(stored[name], ""))
+			plain = consumerSubject.ReplaceAllString(plain, "")
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark
+			storedWords := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 
-			other := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 			if name == "renew" && d.Name != dialect.SQLite.Name {
-				one = parts(renewal, one)
-				other = parts(renewal, other)
-				require.Len(t, one, 3, d.Name)
+				outboxWords = capturedParts(renewal, outboxWords)
+				storedWords = capturedParts(renewal, storedWords)
+				require.Len(t, outboxWords, 3, d.Name)
 			}
 
-			for i := range min(len(one), len(other)) {
-				require.Equal(t, one[i], other[i], "%s: %s: after %q", d.Name, name, one[max(0, i-10):i])
+			for i := range min(len(outboxWords), len(storedWords)) {
+				require.Equal(t, outboxWords[i], storedWords[i],
+					"%s: %s: after %q", d.Name, name, outboxWords[max(0, i-10):i])
 			}
 
-			require.Len(t, other, len(one), "%s: %s", d.Name, name)
+			require.Len(t, storedWords, len(outboxWords), "%s: %s", d.Name, name)
 		}
 	}
 }
 
-// parts returns the captured text of each match in words, sorted and without duplicates.
-func parts(of *regexp.Regexp, words []string) (found []string) {
+// capturedParts returns the captured text of each match in words, sorted and without duplicates.
+func capturedParts(of *regexp.Regexp, words []string) (found []string) {
 	for _, groups := range of.FindAllStringSubmatch(strings.Join(words, " "), -1) {
 		found = append(found, strings.Join(groups[1:], ""))
 	}

@@ -22,6 +22,7 @@ func TestC1_MessageWithoutItsContext(t *testing.T) {
 	err := work.Do(t.Context(), func(context.Context) error {
 		return outboxstore.NewMemory(work).Publisher().Publish("orders", message.NewMessage("a", nil))
 	})
+
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 	require.ErrorContains(t, err, "message.NewMessageWithContext")
 }
@@ -30,9 +31,11 @@ func TestD4_FaultsAreReportedBeforeAnythingIsOpened(t *testing.T) {
 	store := outboxstore.New(uow.NewMemory(), outboxstore.MaxPayload(0), outboxstore.LockWait(0))
 	require.ErrorContains(t, store.Validate(), "use outboxstore.NewMemory with an in-memory unit of work")
 	require.NotContains(t, store.Validate().Error(), "%!")
+
 	memory := outboxstore.NewMemory(uow.NewMemory(), outboxstore.MaxPayload(0), outboxstore.LockWait(0))
 	require.ErrorContains(t, memory.Validate(), "MaxPayload must be between 1 and 268435456 bytes (256 MiB), got 0")
 	require.ErrorContains(t, memory.Validate(), "LockWait must be at least 1ms, got 0s")
+
 	require.Error(t, outboxstore.New(nil).Validate())
 }
 
@@ -41,16 +44,31 @@ func TestDialectOfTheUsersThatIsCalledMemory(t *testing.T) {
 	db, err := sql.Open("sqlite", "file::memory:")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	own := dialect.SQLite
 	own.Name = "memory"
+
 	require.NoError(t, outboxstore.New(uow.New(uow.SQL(db), own)).Validate())
 }
 
 func TestForwarderConfigReportsEveryFault(t *testing.T) {
 	_, err := outboxstore.NewForwarder(nil, nil, outboxstore.ForwarderConfig{
-		Batch: -1, Workers: -1, Poll: -1, Lease: 1, PublishTimeout: -1, DrainTimeout: -1, MaxRejections: -1, MinRetry: -1, MaxPause: -1, Owner: "\xff",
+		Batch:          -1,
+		Workers:        -1,
+		Poll:           -1,
+		Lease:          1,
+		PublishTimeout: -1,
+		DrainTimeout:   -1,
+		MaxRejections:  -1,
+		MinRetry:       -1,
+		MaxPause:       -1,
+		Owner:          "\xff",
 	})
-	for _, part := range []string{"Batch", "Workers", "Poll", "Lease", "PublishTimeout", "DrainTimeout", "MaxRejections", "MinRetry", "MaxPause", "Owner", "source is nil", "publisher is nil"} {
+
+	for _, part := range []string{
+		"Batch", "Workers", "Poll", "Lease", "PublishTimeout", "DrainTimeout", "MaxRejections", "MinRetry", "MaxPause",
+		"Owner", "source is nil", "publisher is nil",
+	} {
 		assert.ErrorContains(t, err, part)
 	}
 	require.NotContains(t, err.Error(), "PerKey", "its default comes from Batch")

@@ -41,16 +41,22 @@ func TestD4_ScopeOfAnOutbox(t *testing.T) {
 // D4: the methods of a nil, zero or misconfigured Store, Memory or Forwarder return errors instead of panicking.
 func TestD4_NothingPanicsThatWasNotMadeRight(t *testing.T) {
 	for name, unusable := range map[string]any{
-		"nil store": (*outboxstore.Store)(nil), "zero store": &outboxstore.Store{}, "store without a database": outboxstore.New(nil),
-		"store on memory": outboxstore.New(uow.NewMemory()), "scope of a nil store": (*outboxstore.Store)(nil).Scope("billing"),
-		"nil memory": (*outboxstore.Memory)(nil), "zero memory": &outboxstore.Memory{}, "memory without a unit of work": outboxstore.NewMemory(nil),
-		"nil forwarder": (*outboxstore.Forwarder)(nil), "zero forwarder": &outboxstore.Forwarder{},
+		"nil store":                     (*outboxstore.Store)(nil),
+		"zero store":                    &outboxstore.Store{},
+		"store without a database":      outboxstore.New(nil),
+		"store on memory":               outboxstore.New(uow.NewMemory()),
+		"scope of a nil store":          (*outboxstore.Store)(nil).Scope("billing"),
+		"nil memory":                    (*outboxstore.Memory)(nil),
+		"zero memory":                   &outboxstore.Memory{},
+		"memory without a unit of work": outboxstore.NewMemory(nil),
+		"nil forwarder":                 (*outboxstore.Forwarder)(nil),
+		"zero forwarder":                &outboxstore.Forwarder{},
 	} {
 		v := reflect.ValueOf(unusable)
 		for i := range v.NumMethod() {
 			call := name + ": " + v.Type().Method(i).Name
 			require.NotPanics(t, func() {
-				results := v.Method(i).Call(zeroes(t.Context(), v.Method(i).Type()))
+				results := v.Method(i).Call(zeroArguments(t.Context(), v.Method(i).Type()))
 				for _, result := range results {
 					if publisher, ok := result.Interface().(message.Publisher); ok {
 						require.Error(t, publisher.Publish("orders", message.NewMessage("1", nil)), call)
@@ -65,8 +71,8 @@ func TestD4_NothingPanicsThatWasNotMadeRight(t *testing.T) {
 	}
 }
 
-// zeroes returns arguments for method: ctx for a context, and zero values for the other parameters.
-func zeroes(ctx context.Context, method reflect.Type) (args []reflect.Value) {
+// zeroArguments returns arguments for method: ctx for a context, and zero values for the other parameters.
+func zeroArguments(ctx context.Context, method reflect.Type) (args []reflect.Value) {
 	for i := range method.NumIn() {
 		switch in := method.In(i); {
 		case method.IsVariadic() && i == method.NumIn()-1:

@@ -6,21 +6,39 @@ import (
 	"time"
 )
 
+// These say whether the publisher was called for a deferred row.
+const failed, untried = true, false
+
 func TestBreakers(t *testing.T) {
-	const failed, untried = true, false
-	published := func(s *scenario) { s.breakers.RecordPublished(order(1, 1)) }
+	published := func(s *scenario) { s.breakers.RecordPublished(firstAttempt(1)) }
 	mayDefer := func(want bool) step { return func(s *scenario) { s.Equal(want, s.breakers.MayDefer("orders")) } }
 	stall := repeat(3, busy, defers(1, failed), defers(2, untried), expires)
-	rules{
-		"only the busy topic is deferred":           {busy, isOpen("orders", true), isOpen("mail", false), expires, isOpen("orders", false)},
-		"the backoff doubles up to MaxBackoff":      {busy, openFor(5), busy, openFor(10), busy, openFor(20), repeat(2, busy, openFor(30))},
-		"in-flight calls do not extend the backoff": {repeat(5, busy), openFor(5)},
-		"a success closes and resets the breaker":   {busy, expires, busy, published, isOpen("orders", false), busy, openFor(5)},
-		"a healthy topic needs no clock":            {mayDefer(false), busy, mayDefer(true), published, mayDefer(false)},
-		"a very large backlog raises the limit":     {repeat(6, busy, expires), repeat(60_000, defers(2, untried)), busy, openFor(60)},
-		"a busy topic is logged once a minute":      {logs(true), after(time.Minute), logs(false), after(time.Second), logs(true)},
 
-		"rows become due in groups after the backoff": {busy, repeat(250, dueLater(2, untried, 0)), dueLater(2, untried, staggerInterval)},
+	rules{
+		"only the busy topic is deferred": {
+			busy, isOpen("orders", true), isOpen("mail", false), expires, isOpen("orders", false),
+		},
+		"the backoff doubles up to MaxBackoff": {
+			busy, openFor(5 * time.Second), busy, openFor(10 * time.Second), busy, openFor(20 * time.Second),
+			repeat(2, busy, openFor(30*time.Second)),
+		},
+		"in-flight calls do not extend the backoff": {repeat(5, busy), openFor(5 * time.Second)},
+		"a success closes and resets the breaker": {
+			busy, expires, busy, published, isOpen("orders", false), busy, openFor(5 * time.Second),
+		},
+		"a healthy topic needs no clock": {
+			mayDefer(false), busy, mayDefer(true), published, mayDefer(false),
+		},
+		"a very large backlog raises the limit": {
+			repeat(6, busy, expires), repeat(60_000, defers(2, untried)), busy, openFor(60 * time.Second),
+		},
+		"a busy topic is logged once a minute": {
+			logs(true), after(time.Minute), logs(false), after(time.Second), logs(true),
+		},
+
+		"rows become due in groups after the backoff": {
+			busy, repeat(250, dueLater(2, untried, 0)), dueLater(2, untried, staggerInterval),
+		},
 		"the row that has just failed goes last": {
 			busy, defers(1, failed), defers(2, untried), expires,
 			busy, dueLater(1, failed, 5*time.Second), dueLater(2, untried, 0),
@@ -31,13 +49,16 @@ func TestBreakers(t *testing.T) {
 		"in a stalled topic, a failed row waits at least two poll intervals": {
 			pollsEvery(10 * time.Second), stall, busy, dueLater(1, untried, 20*time.Second),
 		},
-		"the untried rows of a stalled topic get jitter":   {stall, busy, jitters(order(2, 1))},
-		"a topic's only row gets jitter from attempt four": {busy, jitters(order(1, 4))},
-		"new rows do not extend a pass":                    {stall, after(time.Minute), defers(3, untried), busy, dueLater(1, untried, 0)},
-		"a new pass forgets the failures":                  {stall, after(time.Minute), busy, dueLater(1, untried, 0)},
+		"the untried rows of a stalled topic get jitter":   {stall, busy, jitters(firstAttempt(2))},
+		"a topic's only row gets jitter from attempt four": {busy, jitters(Row{Seq: 1, Topic: "orders", Attempt: 4})},
+		"new rows do not extend a pass": {
+			stall, after(time.Minute), defers(3, untried), busy, dueLater(1, untried, 0),
+		},
+		"a new pass forgets the failures": {stall, after(time.Minute), busy, dueLater(1, untried, 0)},
 
 		"a deferral is distinguished from other retries": {
-			onlyDeferred(1, true), onlyDeferred(2, false), busy, defers(1, untried), onlyDeferred(2, true), onlyDeferred(3, false),
+			onlyDeferred(1, true), onlyDeferred(2, false), busy, defers(1, untried), onlyDeferred(2, true),
+			onlyDeferred(3, false),
 		},
 	}.check(t)
 }
@@ -58,9 +79,9 @@ func (s *scenario) breakerBackoff() time.Duration {
 func expires(s *scenario) { s.now = s.now.Add(s.breakerBackoff() + 1) }
 
 // openFor expects a backoff, and waits for its end.
-func openFor(seconds int) step {
+func openFor(want time.Duration) step {
 	return func(s *scenario) {
-		s.about(time.Duration(seconds)*time.Second, s.breakerBackoff())
+		s.about(want, s.breakerBackoff())
 		expires(s)
 	}
 }
@@ -74,13 +95,14 @@ func logs(want bool) step {
 }
 
 func defers(seq int64, failed bool) step {
-	return func(s *scenario) { s.breakers.Defer(order(seq, 1), failed, s.now) }
+	return func(s *scenario) { s.breakers.Defer(firstAttempt(seq), failed, s.now) }
 }
 
 // dueLater defers a row, and expects it to be due this long after the backoff.
 func dueLater(seq int64, failed bool, want time.Duration) step {
 	return func(s *scenario) {
-		s.Equal(want, (s.breakers.Defer(order(seq, 1), failed, s.now) - s.breakerBackoff()).Truncate(staggerInterval))
+		afterBackoff := s.breakers.Defer(firstAttempt(seq), failed, s.now) - s.breakerBackoff()
+		s.Equal(want, afterBackoff.Truncate(staggerInterval))
 	}
 }
 
@@ -89,7 +111,7 @@ func jitters(row Row) step {
 	return func(s *scenario) {
 		var extra []time.Duration
 		for range 100 {
-			extra = append(extra, s.breakers.Defer(row, false, s.now)-s.breakerBackoff())
+			extra = append(extra, s.breakers.Defer(row, untried, s.now)-s.breakerBackoff())
 		}
 		s.InDelta(25*time.Millisecond, slices.Min(extra), float64(25*time.Millisecond), "shortest jitter")
 		s.InDelta(75*time.Millisecond, slices.Max(extra), float64(25*time.Millisecond), "longest jitter")
@@ -97,5 +119,7 @@ func jitters(row Row) step {
 }
 
 func onlyDeferred(attempt int, want bool) step {
-	return func(s *scenario) { s.Equal(want, s.breakers.OnlyDeferred(order(1, attempt)), "attempt %d", attempt) }
+	return func(s *scenario) {
+		s.Equal(want, s.breakers.OnlyDeferred(Row{Seq: 1, Topic: "orders", Attempt: attempt}), "attempt %d", attempt)
+	}
 }

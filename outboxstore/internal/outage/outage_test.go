@@ -10,7 +10,11 @@ import (
 )
 
 var testConfig = Config{
-	MinRetry: 5 * time.Second, MaxRetry: 5 * time.Minute, MaxBackoff: 30 * time.Second, Poll: time.Second, WriteAllowance: 50 * time.Millisecond,
+	MinRetry:       5 * time.Second,
+	MaxRetry:       5 * time.Minute,
+	MaxBackoff:     30 * time.Second,
+	Poll:           time.Second,
+	WriteAllowance: 50 * time.Millisecond,
 }
 
 // scenario is the policy of one forwarder, with a manual clock.
@@ -31,9 +35,14 @@ type rules map[string][]step
 func (r rules) check(t *testing.T) {
 	for name, steps := range r {
 		t.Run(name, func(t *testing.T) {
-			s := &scenario{now: time.Unix(1e9, 0), detector: NewDetector(testConfig), breakers: NewBreakers(testConfig), throttle: NewThrottle(testConfig)}
+			s := &scenario{
+				now:      time.Unix(1e9, 0),
+				detector: NewDetector(testConfig),
+				breakers: NewBreakers(testConfig),
+				throttle: NewThrottle(testConfig),
+			}
 			for i, step := range steps {
-				s.Assertions = require.New(stepT{t, i + 1})
+				s.Assertions = require.New(stepT{TestingT: t, number: i + 1})
 				step(s)
 			}
 		})
@@ -63,15 +72,23 @@ func after(d time.Duration) step { return func(s *scenario) { s.now = s.now.Add(
 // about allows for the jitter of a backoff.
 func (s *scenario) about(want, got time.Duration) { s.InDelta(want, got, float64(want/5)) }
 
-func order(seq int64, attempt int) Row { return Row{Seq: seq, Topic: "orders", Attempt: attempt} }
+// firstAttempt returns a row of the topic "orders" that has been claimed once.
+func firstAttempt(seq int64) Row { return Row{Seq: seq, Topic: "orders", Attempt: 1} }
 
 func TestBackoff(t *testing.T) {
+	const low, high = 100, 1000
+
 	for steps, want := range map[int]struct{ from, to time.Duration }{
-		-1: {80, 120}, 0: {80, 120}, 1: {160, 240}, 3: {640, 960}, 4: {800, 1000}, 1000: {800, 1000},
+		-1:   {from: 80, to: 120},
+		0:    {from: 80, to: 120},
+		1:    {from: 160, to: 240},
+		3:    {from: 640, to: 960},
+		4:    {from: 800, to: 1000},
+		1000: {from: 800, to: 1000},
 	} {
 		var got []time.Duration
 		for range 100 {
-			got = append(got, Backoff(100, 1000, steps))
+			got = append(got, Backoff(low, high, steps))
 		}
 
 		require.GreaterOrEqual(t, slices.Min(got), want.from, "%d steps", steps)
@@ -87,13 +104,13 @@ func TestStateIsLimited(t *testing.T) {
 	th.topics["orders"] = &topicThrottle{untriedBreaker: failureBreaker{openUntil: now.Add(time.Second)}}
 
 	for seq := range int64(maxRows + 1) {
-		th.ScheduleIfThrottled(order(maxRows+1+seq, 1), testWorkers, now)
+		th.ScheduleIfThrottled(firstAttempt(maxRows+1+seq), testWorkers, now)
 	}
 
 	for seq := range int64(maxRows + 1) {
 		row := Row{Seq: seq, Topic: fmt.Sprint(seq), Attempt: 1}
 		b.Open(row.Topic, now)
-		b.Defer(row, true, now)
+		b.Defer(row, failed, now)
 		th.RecordFailure(row, now, now)
 	}
 
