@@ -23,10 +23,14 @@ func (s regionalStore) Bury(ctx context.Context, dead inbox.Dead) error {
 
 func TestDeadHookRunsOncePerIDThatAWrapperStores(t *testing.T) {
 	var hooks []string
-	handle := middleware.Attempts(regionalStore{inboxstore.NewMemory(uow.NewMemory())}, middleware.AttemptsConfig{
-		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},
-		OnDead:      func(_ context.Context, dead inbox.Dead) error { hooks = append(hooks, dead.MessageID); return nil },
-	})(func(*message.Message) ([]*message.Message, error) { return nil, middleware.Permanent(errPlanned) })
+	store := regionalStore{inboxstore.NewMemory(uow.NewMemory())}
+	handle := middleware.Attempts(store, middleware.AttemptsConfig{
+		InboxConfig: middleware.InboxConfig{Consumer: consumerNamed("billing")},
+		OnDead: func(_ context.Context, dead inbox.Dead) error {
+			hooks = append(hooks, dead.MessageID)
+			return nil
+		},
+	})(returning(middleware.Permanent(errPlanned)))
 
 	for _, region := range []string{"eu", "us", "eu"} {
 		msg := message.NewMessage("1", []byte("{}"))

@@ -15,6 +15,7 @@ func TestB6_MostNackCountsSurviveAboveTheLimit(t *testing.T) {
 	a := newAttempts(nil, AttemptsConfig{})
 	remembered := 0
 	const messages = bounded.DefaultLimit + 10
+
 	for i := range 2 * messages {
 		key := inbox.Key{MessageID: strconv.Itoa(i % messages)}
 		remembered += a.nackCounts.get(key)

@@ -17,14 +17,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// counted wraps handler in a chain that retries it and counts its failed deliveries.
-func (b *bench) counted(cfg middleware.AttemptsConfig, handler message.NoPublishHandlerFunc) message.HandlerFunc {
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+// withAttempts wraps handler in a chain that retries it and counts its failed deliveries.
+func (b *bench) withAttempts(cfg middleware.AttemptsConfig, handler message.NoPublishHandlerFunc) message.HandlerFunc {
+	b.cfg.Consumer = consumerNamed("consumer")
 	cfg.InboxConfig = b.cfg
 	retry := wm.Retry{MaxRetries: 2, ShouldRetry: middleware.ShouldRetry}
-	return middleware.Attempts(b.store, cfg)(retry.Middleware(middleware.Recover(b.once(nothing(handler)))))
+	return middleware.Attempts(b.store, cfg)(retry.Middleware(middleware.Recover(b.withInbox(withoutOutput(handler)))))
 }
 
+// dead returns the dead messages, each formatted as "ID attempts error".
 func (b *bench) dead(t *testing.T) (rows []string) {
 	t.Helper()
 	found, err := b.store.ListDead(t.Context(), inboxstore.DeadFilter{})
@@ -35,6 +36,7 @@ func (b *bench) dead(t *testing.T) (rows []string) {
 	return rows
 }
 
+// failing returns the failure counts, each formatted as "ID attempts".
 func (b *bench) failing(t *testing.T) (rows []string) {
 	t.Helper()
 	found, err := b.store.Failing(t.Context(), inboxstore.DeadFilter{})
@@ -45,14 +47,14 @@ func (b *bench) failing(t *testing.T) (rows []string) {
 	return rows
 }
 
-// B6: Attempts counts deliveries, not immediate retries. After the last attempt, the message is acked and stored as dead,
-// with the content that a replay needs.
+// B6: Attempts counts deliveries, not immediate retries. After the last attempt, the message is acked and stored
+// as dead, with the content that a replay needs.
 func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 	b := newBench(t)
 	tries := 0
-	h := b.counted(middleware.AttemptsConfig{Max: 3}, func(msg *message.Message) error {
+	h := b.withAttempts(middleware.AttemptsConfig{Max: 3}, func(msg *message.Message) error {
 		tries++
-		if err := effect(msg); err != nil {
+		if err := writeEffect(msg); err != nil {
 			return err
 		}
 		return errPlanned
@@ -75,7 +77,8 @@ func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 	require.Equal(t, 9, tries)
 	require.Empty(t, b.failing(t))
 	require.Equal(t, []string{"m 3 planned failure"}, b.dead(t))
-	require.Equal(t, 1, b.log.Count("error", "failed too often", "dead inbox row", "message_uuid=m", "consumer=consumer", "attempts=3"))
+	require.Equal(t, 1, b.log.Count("error", "failed too often", "dead inbox row",
+		"message_uuid=m", "consumer=consumer", "attempts=3"))
 	b.requireEffects(t)
 
 	// A redelivery of the dead message runs the handler again, with a new count of attempts.
@@ -87,7 +90,7 @@ func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 func TestB6_PermanentFailureIsDeadAtOnce(t *testing.T) {
 	b := newBench(t)
 	tries := 0
-	h := b.counted(middleware.AttemptsConfig{Max: -1}, func(msg *message.Message) error {
+	h := b.withAttempts(middleware.AttemptsConfig{Max: -1}, func(msg *message.Message) error {
 		tries++
 		if msg.UUID == "permanent" {
 			return fmt.Errorf("wrapped: %w", middleware.Permanent(errPlanned))
@@ -95,19 +98,26 @@ func TestB6_PermanentFailureIsDeadAtOnce(t *testing.T) {
 		return errPlanned
 	})
 
-	require.NoError(t, call(t, h, "permanent"))
-	require.Equal(t, 1, tries)
-	require.Equal(t, []string{"permanent 1 wrapped: planned failure"}, b.dead(t))
+	t.Run("a permanent error is not retried", func(t *testing.T) {
+		require.NoError(t, call(t, h, "permanent"))
+		require.Equal(t, 1, tries)
+		require.Equal(t, []string{"permanent 1 wrapped: planned failure"}, b.dead(t))
+	})
 
-	for range 20 {
-		require.ErrorIs(t, call(t, h, "m"), errPlanned, "Max is negative")
-	}
+	t.Run("other errors have no limit", func(t *testing.T) {
+		for range 20 {
+			require.ErrorIs(t, call(t, h, "m"), errPlanned, "Max is negative")
+		}
 
-	require.Equal(t, []string{"m 20"}, b.failing(t))
-	require.NoError(t, middleware.Permanent(nil))
-	require.ErrorIs(t, middleware.Permanent(errPlanned), errPlanned)
-	require.True(t, middleware.IsPermanent(middleware.Permanent(errPlanned)))
-	require.False(t, middleware.IsPermanent(errPlanned))
+		require.Equal(t, []string{"m 20"}, b.failing(t))
+	})
+
+	t.Run("Permanent wraps an error", func(t *testing.T) {
+		require.NoError(t, middleware.Permanent(nil))
+		require.ErrorIs(t, middleware.Permanent(errPlanned), errPlanned)
+		require.True(t, middleware.IsPermanent(middleware.Permanent(errPlanned)))
+		require.False(t, middleware.IsPermanent(errPlanned))
+	})
 }
 
 // A19, A20: ErrInFlight and ErrInterrupted do not count as attempts, because the message did not cause them.
@@ -115,9 +125,8 @@ func TestA19_OnlyTheMessagesFaultCounts(t *testing.T) {
 	for _, before := range []bool{false, true} {
 		b := newBench(t)
 		cause := inbox.ErrInFlight
-		stage := nothing(func(*message.Message) error { return cause })
-
-		h := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 1, CountBeforeStart: before})(stage)
+		cfg := middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 1, CountBeforeStart: before}
+		h := middleware.Attempts(b.store, cfg)(withoutOutput(func(*message.Message) error { return cause }))
 		for _, cause = range []error{inbox.ErrInFlight, inbox.ErrInterrupted} {
 			require.ErrorIs(t, call(t, h, "m"), cause)
 		}
@@ -132,37 +141,46 @@ func TestA19_OnlyTheMessagesFaultCounts(t *testing.T) {
 func TestB6_CountBeforeStart(t *testing.T) {
 	b := newBench(t)
 	outcome := func() error { return nil }
-	h := b.counted(middleware.AttemptsConfig{Max: 3, CountBeforeStart: true}, func(msg *message.Message) error {
+	h := b.withAttempts(middleware.AttemptsConfig{Max: 3, CountBeforeStart: true}, func(msg *message.Message) error {
 		if msg.UUID == "kills" {
 			require.Len(t, b.column(t, `SELECT attempts FROM inbox_failures WHERE message_id = 'kills'`), 1)
 		}
-		if err := effect(msg); err != nil {
+		if err := writeEffect(msg); err != nil {
 			return err
 		}
 		return outcome()
 	})
 
-	require.NoError(t, call(t, h, "good"))
-	require.NoError(t, call(t, h, "good"))
-	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
+	t.Run("a success and a duplicate leave no count", func(t *testing.T) {
+		require.NoError(t, call(t, h, "good"))
+		require.NoError(t, call(t, h, "good"))
+		require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
+	})
 
-	outcome = func() error { return errPlanned }
-	require.ErrorIs(t, call(t, h, "bad"), errPlanned)
-	require.ErrorIs(t, call(t, h, "bad"), errPlanned)
+	t.Run("a failure counts once", func(t *testing.T) {
+		outcome = func() error { return errPlanned }
+		require.ErrorIs(t, call(t, h, "bad"), errPlanned)
+		require.ErrorIs(t, call(t, h, "bad"), errPlanned)
 
-	require.NoError(t, call(t, h, "bad"))
-	require.Equal(t, []string{"bad 3 planned failure"}, b.dead(t))
+		require.NoError(t, call(t, h, "bad"))
+		require.Equal(t, []string{"bad 3 planned failure"}, b.dead(t))
+	})
 
-	for range 3 { // simulate three crashes, each of which leaves its attempt recorded
-		_, err := b.store.Fail(context.Background(), inbox.Failure{Consumer: "consumer", MessageID: "kills", Error: "begun"})
-		require.NoError(t, err)
-	}
+	t.Run("crashes make the message dead without another run", func(t *testing.T) {
+		crash := inbox.Failure{Consumer: "consumer", MessageID: "kills", Error: "begun"}
+		for range 3 { // each crash leaves its attempt recorded
+			_, err := b.store.Fail(t.Context(), crash)
+			require.NoError(t, err)
+		}
 
-	outcome = func() error { t.Error("it ran once more"); return nil }
-	require.NoError(t, call(t, h, "kills"))
-	require.Len(t, b.dead(t), 2)
-	require.Contains(t, b.dead(t)[1], "kills 3 the delivery started but did not finish")
-	require.Equal(t, 1, b.log.Count("error", "ended the process too often", "message_uuid=kills"))
+		outcome = func() error { t.Error("it ran once more"); return nil }
+		require.NoError(t, call(t, h, "kills"))
+
+		require.Len(t, b.dead(t), 2)
+		require.Contains(t, b.dead(t)[1], "kills 3 the delivery started but did not finish")
+		require.Equal(t, 1, b.log.Count("error", "ended the process too often", "message_uuid=kills"))
+	})
+
 	b.requireEffects(t, "good")
 }
 
@@ -170,7 +188,9 @@ func TestB6_CountBeforeStart(t *testing.T) {
 func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // skips the wait for the other delivery
 		b := newBench(t)
-		h := b.counted(middleware.AttemptsConfig{Max: 1, CountBeforeStart: true}, effect)
+		h := b.withAttempts(middleware.AttemptsConfig{Max: 1, CountBeforeStart: true}, writeEffect)
+
+		// redeliver delivers a message whose count is above the limit.
 		redeliver := func(id string) error {
 			for range 3 {
 				_, err := b.store.Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: id, Error: "begun"})
@@ -184,11 +204,13 @@ func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 		require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
 		b.requireEffects(t, "m")
 
-		require.NoError(t, call(t, b.leased(time.Hour, nil, nothing(func(*message.Message) error {
+		b.lease = time.Hour
+		holder := b.withLease(withoutOutput(func(*message.Message) error {
 			require.ErrorIs(t, redeliver("running"), inbox.ErrInFlight)
 			require.Empty(t, b.dead(t))
 			return nil
-		})), "running"))
+		}))
+		require.NoError(t, call(t, holder, "running"))
 
 		require.Zero(t, b.log.Count("error", "ended the process too often"))
 	})
@@ -197,12 +219,12 @@ func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 // B6: if the attempt cannot be recorded, the message is not acked, so it is not lost.
 func TestB6_CountThatCannotBeWritten(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 
 	broken := failingStore{b.store}
 	for _, before := range []bool{false, true} {
-		h := middleware.Attempts(broken, middleware.AttemptsConfig{InboxConfig: b.cfg, Max: 1, CountBeforeStart: before})(
-			nothing(func(*message.Message) error { return errPlanned }))
+		cfg := middleware.AttemptsConfig{InboxConfig: b.cfg, Max: 1, CountBeforeStart: before}
+		h := middleware.Attempts(broken, cfg)(returning(errPlanned))
 		require.ErrorIs(t, call(t, h, "m"), errPlanned)
 	}
 
@@ -214,13 +236,14 @@ type failingStore struct{ *inboxstore.Store }
 
 func (failingStore) Fail(context.Context, inbox.Failure) (int, error) { return 0, errPlanned }
 
-// ending is a store that cancels the delivery's context while it records a failure, as a lost broker connection would.
-type ending struct {
+// cancelingStore is a store that cancels the delivery's context while it records a failure, as a lost broker
+// connection would.
+type cancelingStore struct {
 	*inboxstore.Store
 	end context.CancelFunc
 }
 
-func (e ending) Fail(ctx context.Context, f inbox.Failure) (int, error) {
+func (e cancelingStore) Fail(ctx context.Context, f inbox.Failure) (int, error) {
 	e.end()
 	return e.Store.Fail(ctx, f)
 }
@@ -230,20 +253,21 @@ func (e ending) Fail(ctx context.Context, f inbox.Failure) (int, error) {
 func TestB6_CountOutlivesTheDelivery(t *testing.T) {
 	b := newBench(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
-	handler := middleware.Attempts(ending{b.store, cancel}, middleware.AttemptsConfig{InboxConfig: b.cfg})(
-		nothing(func(*message.Message) error { return errPlanned }))
+	b.cfg.Consumer = consumerNamed("consumer")
+	store := cancelingStore{Store: b.store, end: cancel}
+	handler := middleware.Attempts(store, middleware.AttemptsConfig{InboxConfig: b.cfg})(returning(errPlanned))
 
 	_, err := handler(message.NewMessageWithContext(ctx, "m", nil))
+
 	require.ErrorIs(t, err, errPlanned)
 	require.ErrorIs(t, ctx.Err(), context.Canceled)
 	require.Equal(t, []string{"m 1"}, b.failing(t))
 }
 
-// silent is a store whose database does not respond.
-type silent struct{ *inboxstore.Memory }
+// unresponsiveStore is a store whose database does not respond.
+type unresponsiveStore struct{ *inboxstore.Memory }
 
-func (silent) Fail(ctx context.Context, _ inbox.Failure) (int, error) {
+func (unresponsiveStore) Fail(ctx context.Context, _ inbox.Failure) (int, error) {
 	<-ctx.Done()
 	return 0, ctx.Err()
 }
@@ -252,9 +276,9 @@ func (silent) Fail(ctx context.Context, _ inbox.Failure) (int, error) {
 // is not counted.
 func TestB6_D5_CountThatIsNotAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := middleware.AttemptsConfig{InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}}
-		handler := middleware.Attempts(silent{inboxstore.NewMemory(uow.NewMemory())}, cfg)(
-			nothing(func(*message.Message) error { return errPlanned }))
+		store := unresponsiveStore{inboxstore.NewMemory(uow.NewMemory())}
+		cfg := middleware.AttemptsConfig{InboxConfig: fixedConsumer}
+		handler := middleware.Attempts(store, cfg)(returning(errPlanned))
 		start := time.Now()
 		require.ErrorIs(t, call(t, handler, "m"), errPlanned)
 		require.Equal(t, 30*time.Second, time.Since(start))
@@ -266,7 +290,9 @@ func TestB6_D5_CountThatIsNotAnswered(t *testing.T) {
 func TestB6_A11_KeyWhoseFunctionPanics(t *testing.T) {
 	for dead, set := range map[string]func(cfg *middleware.InboxConfig){
 		"m 2": func(cfg *middleware.InboxConfig) {
-			cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "", string(msg.Payload[100:]) }
+			cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
+				return "", string(msg.Payload[100:])
+			}
 		},
 		"invalid-": func(cfg *middleware.InboxConfig) {
 			cfg.MessageID = func(msg *message.Message) string { return string(msg.Payload[100:]) }
@@ -275,7 +301,7 @@ func TestB6_A11_KeyWhoseFunctionPanics(t *testing.T) {
 		b := newBench(t)
 		set(&b.cfg)
 
-		h := b.counted(middleware.AttemptsConfig{Max: 2}, func(*message.Message) error { t.Error("it ran"); return nil })
+		h := b.withAttempts(middleware.AttemptsConfig{Max: 2}, mustNotRun(t))
 		for range 2 {
 			if err := call(t, h, "m"); err == nil {
 				break

@@ -13,10 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// A5: when one message of a batch fails, the others still take effect exactly once. Its redelivery is handled individually.
+// A5: when one message of a batch fails, the others still take effect exactly once. Its redelivery is
+// handled individually.
 func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 	for name, fail := range map[string]func(){
 		"error": func() {},
@@ -26,8 +28,8 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBatches(t, 4)
-			h := middleware.Recover(b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
+			b := newBatchesOf(t, 4)
+			failPoison := func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 				for _, msg := range messages {
 					if msg.UUID == "poison" {
 						msg.UUID = "renamed" // the retry must see the original ID
@@ -36,7 +38,8 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 					}
 				}
 				return nil, nil
-			}))
+			}
+			h := middleware.Recover(b.handler(failPoison))
 
 			results := b.deliver(t, h, "a", "poison", "b", "c")
 			if name != "ends its goroutine" { // after Goexit, the call returns no result
@@ -48,6 +51,7 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 			}
 
 			require.Equal(t, []string{"a poison b c", "a", "poison", "b", "c"}, b.calls)
+
 			b.calls = nil
 			_ = b.deliver(t, h, "d", "poison", "e", "f")
 			require.Equal(t, []string{"d", "poison", "e f"}, b.calls, "it breaks no second batch")
@@ -60,7 +64,7 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 // A5: when a BatchError identifies the failed messages, the others are retried as a batch. The failed messages are
 // then retried individually.
 func TestA5_NamedFailuresLeaveTheOthersTogether(t *testing.T) {
-	b := newBatches(t, 5)
+	b := newBatchesOf(t, 5)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		named := middleware.BatchError{}
 		for i, msg := range messages {
@@ -89,9 +93,12 @@ func TestA5_NamedFailuresLeaveTheOthersTogether(t *testing.T) {
 
 // A5: a BatchError without a valid index fails the whole batch.
 func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
-	for name, err := range map[string]error{"nobody": middleware.BatchError{}, "out of range": middleware.BatchError{7: errPlanned}} {
+	for name, err := range map[string]error{
+		"nobody":       middleware.BatchError{},
+		"out of range": middleware.BatchError{7: errPlanned},
+	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBatches(t, 2)
+			b := newBatchesOf(t, 2)
 			h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 				if len(messages) > 1 {
 					return nil, err
@@ -99,7 +106,7 @@ func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
 				return nil, nil
 			})
 
-			require.NoError(t, errors.Join(b.deliver(t, h, "a", "b")...))
+			b.requireHandled(t, h, "a", "b")
 			b.requireEffects(t, "a", "b")
 		})
 	}
@@ -107,9 +114,9 @@ func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
 
 // A5, A20: a canceled message stops waiting for its batch, and the other messages still succeed.
 func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
-	b := newBatches(t, 3)
+	b := newBatchesOf(t, 3)
 	begun := make(chan bool)
-	cancelled := make(chan bool)
+	cancelled := make(chan struct{})
 	h := b.handler(func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if len(messages) == 3 {
 			begun <- true
@@ -128,7 +135,9 @@ func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
 
 	others := make(chan []error, 1)
 	go func() { others <- b.deliver(t, h, "a", "b") }()
-	<-begun
+	testutil.Receive(t, "the start of the batch", begun)
+
+	// A canceled message does not wait for the running batch.
 	waiting, giveUp := context.WithCancel(t.Context())
 	giveUp()
 
@@ -136,17 +145,17 @@ func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
 
 	cancel()
-	<-cancelled
-	require.ErrorIs(t, <-ended, inbox.ErrInterrupted)
+	testutil.Receive(t, "the cancellation of the batch", cancelled)
+	require.ErrorIs(t, testutil.Receive(t, "the canceled message's result", ended), inbox.ErrInterrupted)
 
-	require.NoError(t, errors.Join(<-others...))
+	require.NoError(t, errors.Join(testutil.Receive(t, "the other results", others)...))
 	b.requireEffects(t, "a", "b")
 }
 
 // A5: one slow message can make the whole batch exceed the application's timeout. The redeliveries are handled
 // individually, so that only the slow message uses up an attempt.
 func TestA5_TimeOutOfABatchIsOneMessages(t *testing.T) {
-	b := newBatches(t, 3)
+	b := newBatchesOf(t, 3)
 	var timeout context.CancelFunc
 	h := b.handler(func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		for _, msg := range messages {
@@ -184,9 +193,9 @@ func TestA5_TimeOutOfABatchIsOneMessages(t *testing.T) {
 
 // A5: a failed message is kept out of later batches even without an inbox.
 func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
-	b := newBatches(t, 2)
+	b := newBatchesOf(t, 2)
 	var calls []string
-	h := middleware.Batch(b.work, nil, b.cfg, func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
+	failPoison := func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		var ids []string
 		for _, msg := range messages {
 			ids = append(ids, msg.UUID)
@@ -198,7 +207,8 @@ func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
 		}
 
 		return nil, nil
-	})
+	}
+	h := middleware.Batch(b.work, nil, b.cfg, failPoison)
 
 	for range 2 {
 		results := b.deliver(t, h, "a", "poison")
@@ -211,19 +221,21 @@ func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
 
 // A5: the batch function may filter its slice in place. The nil elements that this leaves do not fail any message.
 func TestA5_BatchFunctionThatFiltersInPlace(t *testing.T) {
-	b := newBatches(t, 3)
+	b := newBatchesOf(t, 3)
 	h := middleware.Recover(b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		_ = slices.DeleteFunc(messages, func(msg *message.Message) bool { return msg.UUID == "of no interest" })
 		return nil, nil
 	}))
-	require.NoError(t, errors.Join(b.deliver(t, h, "of no interest", "b", "c")...))
+
+	b.requireHandled(t, h, "of no interest", "b", "c")
+
 	require.Equal(t, []string{"of no interest b c"}, b.calls)
 	b.requireEffects(t, "of no interest", "b", "c")
 }
 
 // A5: wrapping a BatchError in Permanent makes each of its errors permanent.
 func TestA5_NamedFailuresThatArePermanent(t *testing.T) {
-	b := newBatches(t, 2)
+	b := newBatchesOf(t, 2)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if i := slices.IndexFunc(messages, func(msg *message.Message) bool { return msg.UUID == "bad" }); i >= 0 {
 			return nil, middleware.Permanent(middleware.BatchError{i: errPlanned})

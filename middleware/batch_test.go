@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -30,24 +31,30 @@ type batches struct {
 	calls []string // the message IDs of each call
 }
 
-// newBatches returns a fixture whose batches wait for n messages.
-func newBatches(t *testing.T, n int) *batches {
+// newBatchesOf returns a fixture whose batches wait for n messages.
+func newBatchesOf(t *testing.T, n int) *batches {
 	b := &batches{bench: newBench(t)}
-	b.bench.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.bench.cfg.Consumer = consumerNamed("consumer")
 	b.cfg = middleware.BatchConfig{
-		MaxMessages: n, Wait: wait, Inbox: b.bench.cfg, UnitOfWork: b.uowCfg,
-		Order: func(msg *message.Message) uint64 { n, _ := strconv.Atoi(string(msg.Payload)); return uint64(n) },
+		MaxMessages: n,
+		Wait:        longWait,
+		Inbox:       b.bench.cfg,
+		UnitOfWork:  b.uowCfg,
+		Order: func(msg *message.Message) uint64 {
+			n, _ := strconv.Atoi(string(msg.Payload))
+			return uint64(n)
+		},
 	}
 	return b
 }
 
 // handler returns a batch handler that writes an effect for each message and then calls fn, which may be nil.
 func (b *batches) handler(fn middleware.BatchFunc) message.HandlerFunc {
-	return middleware.Batch(b.work, b.store, b.cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+	record := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		var ids []string
 		for _, msg := range messages {
 			ids = append(ids, msg.UUID)
-			if err := effect(msg); err != nil {
+			if err := writeEffect(msg); err != nil {
 				return nil, err
 			}
 		}
@@ -61,7 +68,9 @@ func (b *batches) handler(fn middleware.BatchFunc) message.HandlerFunc {
 		}
 
 		return fn(ctx, messages)
-	})
+	}
+
+	return middleware.Batch(b.work, b.store, b.cfg, record)
 }
 
 // deliver calls handler concurrently, with one goroutine per message as Watermill does, and returns the results.
@@ -83,37 +92,38 @@ func (b *batches) deliver(t *testing.T, handler message.HandlerFunc, ids ...stri
 	return results
 }
 
-// A3, A4: a batch is handled in order, in one transaction. Duplicates within and across batches never reach the batch function.
+// requireHandled delivers messages concurrently, and expects all of them to succeed.
+func (b *batches) requireHandled(t *testing.T, handler message.HandlerFunc, ids ...string) {
+	t.Helper()
+	require.NoError(t, errors.Join(b.deliver(t, handler, ids...)...))
+}
+
+// A3, A4: a batch is handled in order, in one transaction. Duplicates within and across batches never reach the
+// batch function.
 func TestA3_A4_BatchHandlesEachOnce(t *testing.T) {
-	b := newBatches(t, 6)
+	b := newBatchesOf(t, 6)
 	h := b.handler(nil)
-	for _, err := range b.deliver(t, h, "d", "c", "d", "a", "b", "c") {
-		require.NoError(t, err)
-	}
 
-	for _, err := range b.deliver(t, h, "a", "z", "b", "y", "x", "y") {
-		require.NoError(t, err)
-	}
-
-	for _, err := range b.deliver(t, h, "a", "b", "c", "a", "b", "c") {
-		require.NoError(t, err)
-	}
+	b.requireHandled(t, h, "d", "c", "d", "a", "b", "c")
+	b.requireHandled(t, h, "a", "z", "b", "y", "x", "y")
+	b.requireHandled(t, h, "a", "b", "c", "a", "b", "c")
 
 	require.Equal(t, []string{"d c a b", "z y x"}, b.calls)
 	b.requireEffects(t, "d", "c", "a", "b", "z", "y", "x")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 7, "watermill_inbox.skipped": 11})
 }
 
-type tenant struct{}
+type tenantKey struct{}
 
 // A3: each message keeps its own context values. Its context also carries the batch's transaction, and is canceled
 // when the batch ends.
 func TestA3_MessagesOfABatchKeepTheirContexts(t *testing.T) {
-	b := newBatches(t, 2)
+	b := newBatchesOf(t, 2)
 	var contexts []context.Context
 	h := b.handler(func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		for _, msg := range messages {
-			require.Equal(t, "tenant of "+msg.UUID, msg.Context().Value(tenant{}))
+			require.Equal(t, "tenant of "+msg.UUID, msg.Context().Value(tenantKey{}))
+
 			one, err := uow.Tx[*sql.Tx](msg.Context())
 			require.NoError(t, err)
 			all, err := uow.Tx[*sql.Tx](ctx)
@@ -129,26 +139,32 @@ func TestA3_MessagesOfABatchKeepTheirContexts(t *testing.T) {
 		return nil, nil
 	})
 
-	require.NoError(t, errors.Join(b.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
+	withTenant := func(msg *message.Message) ([]*message.Message, error) {
 		delivered := msg.Context()
 		defer msg.SetContext(delivered)
-		msg.SetContext(context.WithValue(delivered, tenant{}, "tenant of "+msg.UUID))
+		msg.SetContext(context.WithValue(delivered, tenantKey{}, "tenant of "+msg.UUID))
 		return h(msg)
-	}, "a", "b")...))
+	}
+
+	b.requireHandled(t, withTenant, "a", "b")
 
 	require.Equal(t, []string{"a b"}, b.calls)
 	for _, ctx := range contexts {
-		<-ctx.Done()
+		testutil.Receive(t, "the cancellation of a message's context", ctx.Done())
 	}
 }
 
 // A9: if the batch function commits the transaction, the inbox rows determine the outcome.
 func TestA9_BatchFunctionCommits(t *testing.T) {
-	for name, result := range map[string]error{"and succeeds": nil, "and fails": errPlanned, "and sends too late": nil} {
+	for name, result := range map[string]error{
+		"and succeeds":       nil,
+		"and fails":          errPlanned,
+		"and sends too late": nil,
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBatches(t, 2)
-				b.cfg.Outbox = &stager{}
+				b := newBatchesOf(t, 2)
+				b.cfg.Outbox = &recordingOutbox{}
 
 				var produced []*message.Message
 				if name == "and sends too late" {
@@ -162,7 +178,7 @@ func TestA9_BatchFunctionCommits(t *testing.T) {
 					return produced, result
 				})
 
-				require.NoError(t, errors.Join(b.deliver(t, h, "a", "b")...), "committed is committed: nothing is left to do")
+				b.requireHandled(t, h, "a", "b") // the work is committed, so nothing is left to retry
 				b.requireEffects(t, "a", "b")
 				require.Len(t, b.calls, 1)
 
@@ -185,18 +201,18 @@ func TestA9_BatchFunctionRollsBack(t *testing.T) {
 	for _, other := range []string{"a", "b"} {
 		t.Run(other, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBatches(t, 2)
+				b := newBatchesOf(t, 2)
 				h := b.handler(func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 					if len(messages) == 2 {
 						tx, err := uow.Tx[*sql.Tx](ctx)
 						require.NoError(t, err)
 						require.NoError(t, tx.Rollback())
-						require.NoError(t, call(t, b.once(nothing(effect)), other))
+						require.NoError(t, call(t, b.withInbox(withoutOutput(writeEffect)), other))
 					}
 					return nil, nil
 				})
 
-				require.NoError(t, errors.Join(b.deliver(t, h, "a", "b")...))
+				b.requireHandled(t, h, "a", "b")
 				require.ElementsMatch(t, []string{"a", "b"}, b.column(t, `SELECT name FROM effects`))
 				require.Len(t, b.calls, 2)
 			})
@@ -205,27 +221,35 @@ func TestA9_BatchFunctionRollsBack(t *testing.T) {
 }
 
 func TestA11_BatchTakesNoUnusableKey(t *testing.T) {
-	b := newBatches(t, 1)
+	b := newBatchesOf(t, 1)
 	h := b.handler(nil)
+
 	require.ErrorIs(t, b.deliver(t, h, "")[0], inbox.ErrNoMessageID)
+
 	_, err := h(message.NewMessage("", nil))
 	require.ErrorIs(t, err, inbox.ErrPhantom)
+
 	require.Empty(t, b.calls)
 }
 
 // A10: without an outbox, a batch function that returns messages fails, and its work is rolled back.
 func TestA10_BatchOutputNeedsAnOutbox(t *testing.T) {
-	b := newBatches(t, 2)
-	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) { return messages, nil })
+	b := newBatchesOf(t, 2)
+	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
+		return messages, nil
+	})
+
 	for _, err := range b.deliver(t, h, "a", "b") {
 		require.ErrorIs(t, err, middleware.ErrBatchOutput)
 	}
+
 	b.requireEffects(t)
 }
 
-// D5: with a zero Wait, the first message is handled immediately. The messages that arrive meanwhile form the next batches.
+// D5: with a zero Wait, the first message is handled immediately. The messages that arrive meanwhile form the
+// next batches.
 func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
-	b := newBatches(t, 100)
+	b := newBatchesOf(t, 100)
 	b.cfg.Wait = 0
 
 	begun := make(chan bool, 1)
@@ -240,7 +264,7 @@ func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 
 	first := make(chan []error, 1)
 	go func() { first <- b.deliver(t, h, "first") }()
-	<-begun
+	testutil.Receive(t, "the start of the first batch", begun)
 
 	var ids []string
 	for i := range 250 {
@@ -249,30 +273,47 @@ func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 
 	rest := make(chan []error, 1)
 	joined := make(chan bool, len(ids))
-	go func() {
-		rest <- b.deliver(t, func(msg *message.Message) ([]*message.Message, error) { joined <- true; return h(msg) }, ids...)
-	}()
+	announcing := func(msg *message.Message) ([]*message.Message, error) {
+		joined <- true
+		return h(msg)
+	}
+	go func() { rest <- b.deliver(t, announcing, ids...) }()
 
 	for range ids {
-		<-joined
+		testutil.Receive(t, "the arrival of a message", joined)
 	}
 
 	close(finish)
-	require.NoError(t, errors.Join(<-first...))
-	require.NoError(t, errors.Join(<-rest...))
+	require.NoError(t, errors.Join(testutil.Receive(t, "the first result", first)...))
+	require.NoError(t, errors.Join(testutil.Receive(t, "the other results", rest)...))
 	require.Len(t, b.column(t, `SELECT name FROM effects`), 251)
 	require.Less(t, len(b.calls), 20, "they were handled together")
 }
 
 func TestBatchConfigFaults(t *testing.T) {
-	err := middleware.BatchConfig{MaxMessages: 1001, Wait: -time.Second}.Validate()
-	require.ErrorContains(t, err, "MaxMessages must be between 1 and 1000, got 1001")
-	require.ErrorContains(t, err, "Wait must not be negative, got -1s")
-	require.NoError(t, middleware.BatchConfig{}.Validate())
+	t.Run("Validate names every problem", func(t *testing.T) {
+		err := middleware.BatchConfig{MaxMessages: 1001, Wait: -time.Second}.Validate()
 
-	b := newBatches(t, 5000) // programs that predate Validate must keep working with these values
-	b.cfg.Wait = -time.Second
-	require.NoError(t, b.deliver(t, b.handler(nil), "a")[0])
-	b = newBatches(t, -1)
-	require.ErrorContains(t, b.deliver(t, b.handler(nil), "a")[0], "MaxMessages must be between 1 and 1000, got -1")
+		require.ErrorContains(t, err, "MaxMessages must be between 1 and 1000, got 1001")
+		require.ErrorContains(t, err, "Wait must not be negative, got -1s")
+	})
+
+	t.Run("the zero value is valid", func(t *testing.T) {
+		require.NoError(t, middleware.BatchConfig{}.Validate())
+	})
+
+	t.Run("programs that predate Validate keep working", func(t *testing.T) {
+		b := newBatchesOf(t, 5000)
+		b.cfg.Wait = -time.Second
+
+		b.requireHandled(t, b.handler(nil), "a")
+	})
+
+	t.Run("a negative size fails the delivery", func(t *testing.T) {
+		b := newBatchesOf(t, -1)
+
+		err := b.deliver(t, b.handler(nil), "a")[0]
+
+		require.ErrorContains(t, err, "MaxMessages must be between 1 and 1000, got -1")
+	})
 }

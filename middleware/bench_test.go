@@ -24,8 +24,8 @@ func BenchmarkDelivery(b *testing.B) {
 		fresh middleware.InboxStore
 		again middleware.InboxStore
 	}{
-		{"no-op", stub{outcome: inbox.Fresh}, stub{outcome: inbox.Duplicate}},
-		{"memory", inboxstore.NewMemory(work), inboxstore.NewMemory(work)},
+		{name: "no-op", fresh: fixedResultStore{outcome: inbox.Fresh}, again: fixedResultStore{outcome: inbox.Duplicate}},
+		{name: "memory", fresh: inboxstore.NewMemory(work), again: inboxstore.NewMemory(work)},
 	} {
 		b.Run(store.name+"/fresh", func(b *testing.B) {
 			handler := benchmarked(work, store.fresh)
@@ -46,6 +46,7 @@ func BenchmarkDelivery(b *testing.B) {
 			handler := benchmarked(work, store.again)
 			msg := message.NewMessage("m", nil)
 			deliverBenchmarked(b, handler, msg)
+
 			b.ReportAllocs()
 			for b.Loop() {
 				deliverBenchmarked(b, handler, msg)
@@ -54,8 +55,9 @@ func BenchmarkDelivery(b *testing.B) {
 	}
 }
 
+// benchmarked returns an empty handler behind Telemetry, UnitOfWork and Inbox.
 func benchmarked(work *uow.UnitOfWork, store middleware.InboxStore) message.HandlerFunc {
-	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
+	cfg := fixedConsumer
 	once := middleware.Inbox(store, cfg)
 	handler := func(*message.Message) ([]*message.Message, error) { return nil, nil }
 	return middleware.Telemetry(cfg)(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(once(handler)))
@@ -73,7 +75,7 @@ func deliverBenchmarked(b *testing.B, handler message.HandlerFunc, msg *message.
 func BenchmarkChain(b *testing.B) {
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox:       inboxstore.NewMemory(uow.NewMemory()),
-		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }},
+		InboxConfig: fixedConsumer,
 	})
 	require.NoError(b, err)
 

@@ -15,27 +15,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// unknown is a Beginner whose commits succeed but report a broken connection, until left reaches zero.
-type unknown struct {
+// uncertainCommits is a Beginner whose commits succeed but report a broken connection, until left reaches zero.
+type uncertainCommits struct {
 	uow.Beginner
 	left int
 }
 
-type unknownConn struct {
+type uncertainConn struct {
 	uow.Conn
-	of *unknown
+	of *uncertainCommits
 }
 
-func (u *unknown) Begin(ctx context.Context, o sql.TxOptions) (uow.Conn, error) {
+func (u *uncertainCommits) Begin(ctx context.Context, o sql.TxOptions) (uow.Conn, error) {
 	c, err := u.Beginner.Begin(ctx, o)
-	return unknownConn{c, u}, err
+	return uncertainConn{Conn: c, of: u}, err
 }
 
-func (c unknownConn) Commit(ctx context.Context) error {
+func (c uncertainConn) Commit(ctx context.Context) error {
 	err := c.Conn.Commit(ctx)
 	if c.of.left > 0 {
 		c.of.left--
@@ -64,14 +65,15 @@ func passOn(runs *int, result error) message.HandlerFunc {
 // A1, A8: every retry derives the inbox key from the original message.
 func TestA1_A8_HandlerThatChangesTheMessage(t *testing.T) {
 	b := newBench(t)
-	b.on(&unknown{uow.SQL(b.db), 1})
+	b.useDriver(&uncertainCommits{Beginner: uow.SQL(b.db), left: 1})
 	runs := 0
-	_, err := b.once(passOn(&runs, nil))(message.NewMessage("1", nil))
+
+	_, err := b.withInbox(passOn(&runs, nil))(message.NewMessage("1", nil))
 	require.NoError(t, err)
 	require.Equal(t, []string{"charged"}, b.column(t, `SELECT name FROM effects`))
 
 	msg := message.NewMessage("2", nil)
-	_, err = b.once(passOn(&runs, errPlanned))(msg)
+	_, err = b.withInbox(passOn(&runs, errPlanned))(msg)
 	require.ErrorIs(t, err, errPlanned)
 	require.Equal(t, "2", msg.UUID, "the dead-letter path must get what was delivered")
 	require.Empty(t, msg.Metadata)
@@ -80,8 +82,13 @@ func TestA1_A8_HandlerThatChangesTheMessage(t *testing.T) {
 // A19, A20: a delivery that is canceled during Retry's backoff is interrupted, not dead-lettered.
 func TestA19_A20_EndDuringAPauseOfRetry(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	retry := wm.Retry{MaxRetries: 3, InitialInterval: time.Hour, MaxInterval: time.Hour, ShouldRetry: middleware.ShouldRetry}
-	handler := middleware.Interrupted(retry.Middleware(nothing(func(*message.Message) error {
+	retry := wm.Retry{
+		MaxRetries:      3,
+		InitialInterval: time.Hour,
+		MaxInterval:     time.Hour,
+		ShouldRetry:     middleware.ShouldRetry,
+	}
+	handler := middleware.Interrupted(retry.Middleware(withoutOutput(func(*message.Message) error {
 		cancel()
 		return errPlanned
 	})))
@@ -99,27 +106,27 @@ func TestA19_TimeoutBeforeTheTransactionBegan(t *testing.T) {
 	busy, err := b.db.Conn(t.Context())
 	require.NoError(t, err)
 
-	err = call(t, middleware.Recover(wm.Timeout(time.Millisecond)(b.once(nothing(func(*message.Message) error {
-		t.Error("ran")
-		return nil
-	})))), "m")
+	handler := middleware.Recover(wm.Timeout(time.Millisecond)(b.withInbox(withoutOutput(mustNotRun(t)))))
+	err = call(t, handler, "m")
 	require.NoError(t, busy.Close())
+
 	require.False(t, middleware.ShouldDeadLetter(err), "%v", err)
 }
 
 func TestA5_GoexitNacks(t *testing.T) {
 	b := newBench(t)
+	handler := middleware.Interrupted(middleware.Recover(b.withInbox(withoutOutput(func(*message.Message) error {
+		runtime.Goexit()
+		return nil
+	}))))
+
 	msg := message.NewMessage("m", nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, _ = middleware.Interrupted(middleware.Recover(b.once(nothing(func(*message.Message) error {
-			runtime.Goexit()
-			return nil
-		}))))(msg)
+		_, _ = handler(msg)
 	}()
-
-	<-done
+	testutil.Receive(t, "the end of the handler's goroutine", done)
 	select {
 	case <-msg.Nacked():
 	default:

@@ -31,20 +31,25 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			b := newBench(t)
 			var fixed atomic.Bool
 			handled := make(chan string, 10)
-			broker := &source{out: make(chan *message.Message)}
+			broker := newSource()
 
 			charge := func(msg *message.Message) error {
-				if err := effect(msg); err != nil || !fixed.Load() {
+				if err := writeEffect(msg); err != nil || !fixed.Load() {
 					return errors.Join(err, errPlanned)
 				}
 				handled <- msg.UUID
 				return nil
 			}
 
-			waiting, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{Consumer: name, Poll: 5 * time.Millisecond, Workers: 1})
+			waiting, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{
+				Consumer: name,
+				Poll:     5 * time.Millisecond,
+				Workers:  1,
+			})
 			require.NoError(t, err)
 			closeAtCleanup(t, waiting)
-			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
+
+			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: longWait}, nil)
 			require.NoError(t, err)
 
 			r.AddMiddleware(b.fullChain(t, func(c *middleware.ChainConfig) {
@@ -54,10 +59,10 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			})...)
 
 			r.AddNoPublisherHandler("billing", "orders", broker, charge)
-			r.AddNoPublisherHandler("billing_waiting", "orders", decorated{waiting}, charge)
+			r.AddNoPublisherHandler("billing_waiting", "orders", decoratedSubscriber{waiting}, charge)
 			testutil.Run(t, r)
 
-			require.True(t, broker.deliver(t, "m", ""), "it waits in the inbox")
+			broker.requireAcked(t, "m", "it waits in the inbox")
 			testutil.EventuallyEqual(t, "the dead message", []string{"m 2 planned failure"}, func() []string {
 				return b.dead(t)
 			})
@@ -72,14 +77,14 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 
 			require.Equal(t, "m", testutil.Receive(t, "the replayed message", handled))
 
-			require.True(t, broker.deliver(t, "m", ""), "a duplicate")
+			broker.requireAcked(t, "m", "a duplicate")
 			b.requireEffects(t, "m")
 		})
 	}
 }
 
-// decorated wraps a subscriber, as tracing libraries do.
-type decorated struct{ message.Subscriber }
+// decoratedSubscriber wraps a subscriber, as tracing libraries do.
+type decoratedSubscriber struct{ message.Subscriber }
 
 // A1: a message delivered from the inbox can be published to another consumer in the same process, through a
 // broker that preserves contexts.
@@ -87,17 +92,21 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	store := inboxstore.NewMemory(uow.NewMemory())
 	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: store})
 	require.NoError(t, err)
+
 	broker := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, BlockPublishUntilSubscriberAck: true}, nil)
 	accepted, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond})
 	require.NoError(t, err)
-
 	closeAtCleanup(t, accepted)
-	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
+
+	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: longWait}, nil)
 	require.NoError(t, err)
 	r.AddMiddleware(chain...)
-	r.AddNoPublisherHandler("any", "billing", accepted, func(msg *message.Message) error { return broker.Publish("charged", msg) })
+	r.AddNoPublisherHandler("any", "billing", accepted, func(msg *message.Message) error {
+		return broker.Publish("charged", msg)
+	})
 	r.AddNoPublisherHandler("audit", "charged", broker, func(*message.Message) error { return nil })
 	testutil.Run(t, r)
+
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", []byte("{}"))},
 	})
@@ -120,40 +129,45 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 // A12: a middleware may pass on a copy of the message, even with a new ID, if the copy keeps the delivery's
 // context. Without the context, the inbox cannot identify the delivery and returns a descriptive error.
 func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
-	for _, whole := range []bool{true, false} {
-		t.Run(fmt.Sprint("with its context ", whole), func(t *testing.T) {
+	for _, keepsContext := range []bool{true, false} {
+		t.Run(fmt.Sprint("with its context ", keepsContext), func(t *testing.T) {
 			b := newBench(t)
 			runs := 0
-			s := start(t, func(msg *message.Message) error {
+			handler := func(msg *message.Message) error {
 				runs++
 				if runs == 1 {
 					return errPlanned
 				}
-				return effect(msg)
-			}, b.fullChain(t, func(c *middleware.ChainConfig) {
-				c.Application = []message.HandlerMiddleware{func(next message.HandlerFunc) message.HandlerFunc {
-					return func(msg *message.Message) ([]*message.Message, error) {
-						copied := msg.Copy()
-						copied.UUID = "of " + msg.UUID
-						if whole {
-							copied.SetContext(msg.Context())
-						}
-						return next(copied)
+				return writeEffect(msg)
+			}
+
+			copying := func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					copied := msg.Copy()
+					copied.UUID = "of " + msg.UUID
+					if keepsContext {
+						copied.SetContext(msg.Context())
 					}
-				}}
+					return next(copied)
+				}
+			}
+
+			s := startRouter(t, handler, b.fullChain(t, func(c *middleware.ChainConfig) {
+				c.Application = []message.HandlerMiddleware{copying}
 			})...)
 
-			if whole {
-				require.True(t, s.deliver(t, "m", ""))
-				require.True(t, s.deliver(t, "m", ""))
+			if keepsContext {
+				s.requireAcked(t, "m")
+				s.requireAcked(t, "m")
 				b.requireEffects(t, "of m")
 				return
 			}
 
-			require.False(t, s.deliver(t, "m", ""))
+			s.requireNacked(t, "m")
 			assert.Zero(t, runs)
 			assert.Equal(t, []string{"m 1"}, b.failing(t), "it is counted as any failure")
-			assert.True(t, b.log.Has("error", "Handler failed", "without the original message's context", "message_uuid=m"))
+			assert.True(t, b.log.Has("error", "Handler failed",
+				"without the original message's context", "message_uuid=m"))
 		})
 	}
 }

@@ -24,13 +24,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A3, A4, A5: a failed run is rolled back and retried in a new transaction. After it succeeds, a redelivery is skipped.
+// A3, A4, A5: a failed run is rolled back and retried in a new transaction. After it succeeds, a redelivery
+// is skipped.
 func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
 	b := newBench(t)
 	runs := 0
-	s := start(t, func(msg *message.Message) error {
+	s := startRouter(t, func(msg *message.Message) error {
 		runs++
-		if err := effect(msg); err != nil {
+		if err := writeEffect(msg); err != nil {
 			return err
 		}
 		if runs == 1 {
@@ -39,28 +40,34 @@ func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
 		return nil
 	}, b.fullChain(t)...)
 
-	require.True(t, s.deliver(t, "m", ""))
-	require.True(t, s.deliver(t, "m", ""))
+	s.requireAcked(t, "m")
+	s.requireAcked(t, "m")
+
 	require.Equal(t, 2, runs)
 	b.requireEffects(t, "m")
-	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.failed": 1, "watermill_inbox.skipped": 1})
-	require.Equal(t, 1, b.log.Count("debug", "A try of the handler failed", "message_uuid=m", "consumer=consumer", "topic=topic"))
+	b.requireCounts(t, "consumer", map[string]int64{
+		"watermill_inbox.handled": 1,
+		"watermill_inbox.failed":  1,
+		"watermill_inbox.skipped": 1,
+	})
+	require.Equal(t, 1, b.log.Count("debug", "A try of the handler failed",
+		"message_uuid=m", "consumer=consumer", "topic=topic"))
 }
 
 // B6: a message that always fails is stored as dead and acked after 5 deliveries of 3 runs each.
 func TestB6_ChainLeavesADeadMessage(t *testing.T) {
 	b := newBench(t)
 	tries := 0
-	s := start(t, func(msg *message.Message) error {
+	s := startRouter(t, func(msg *message.Message) error {
 		tries++
-		return errors.Join(effect(msg), errPlanned)
+		return errors.Join(writeEffect(msg), errPlanned)
 	}, b.fullChain(t)...)
 
 	for range middleware.DefaultAttempts - 1 {
-		require.False(t, s.deliver(t, "m", ""))
+		s.requireNacked(t, "m")
 	}
 
-	require.True(t, s.deliver(t, "m", ""))
+	s.requireAcked(t, "m")
 	require.Equal(t, 15, tries)
 	require.Equal(t, []string{"m 5 planned failure"}, b.dead(t))
 	require.Equal(t, 5, b.log.Count("error", "Handler failed; its work is rolled back", "message_uuid=m"))
@@ -79,35 +86,50 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 		if fails {
 			return nil, errPlanned
 		}
-		return []*message.Message{message.NewMessage("of-"+msg.UUID, nil)}, effect(msg)
+		return []*message.Message{message.NewMessage("of-"+msg.UUID, nil)}, writeEffect(msg)
 	}
 
-	published := letters{}
-	run := func(change ...func(*middleware.ChainConfig)) *source {
+	published := idsByTopic{}
+	run := func(t *testing.T, change ...func(*middleware.ChainConfig)) *source {
 		r, err := message.NewRouter(message.RouterConfig{}, nil)
 		require.NoError(t, err)
-		s := &source{out: make(chan *message.Message)}
+		s := newSource()
 		r.AddMiddleware(b.fullChain(t, change...)...)
 		r.AddHandler("consumer", "topic", s, "published", published, handler)
 		testutil.Run(t, r)
 		return s
 	}
 
-	s := run(withOutbox)
-	for _, id := range []string{"1", "2", "2"} {
-		require.True(t, s.deliver(t, id, ""))
-	}
+	t.Run("with an outbox", func(t *testing.T) {
+		s := run(t, withOutbox)
 
-	b.requireEffects(t, "1", "2")
-	require.Equal(t, []string{"published/of-1", "published/of-2"}, b.column(t, `SELECT topic || '/' || message_id FROM outbox_messages ORDER BY seq`))
+		for _, id := range []string{"1", "2", "2"} {
+			s.requireAcked(t, id)
+		}
 
-	require.False(t, run().deliver(t, "3", ""), "nothing could stage it")
-	require.True(t, b.log.Has("debug", "A try of the handler failed", middleware.ErrOutputWithoutOutbox.Error(), "message_uuid=3"))
-	b.requireEffects(t, "1", "2")
-	require.Empty(t, published)
+		b.requireEffects(t, "1", "2")
+		enqueued := b.column(t, `SELECT topic || '/' || message_id FROM outbox_messages ORDER BY seq`)
+		require.Equal(t, []string{"published/of-1", "published/of-2"}, enqueued)
+	})
 
-	require.True(t, run(func(c *middleware.ChainConfig) { c.AcceptOutputLoss = true }).deliver(t, "4", ""))
-	require.Equal(t, letters{"published": {"of-4"}}, published)
+	t.Run("without an outbox", func(t *testing.T) {
+		effectsBefore := b.column(t, `SELECT name FROM effects ORDER BY rowid`)
+
+		run(t).requireNacked(t, "3", "the output cannot be enqueued")
+
+		require.True(t, b.log.Has("debug", "A try of the handler failed",
+			middleware.ErrOutputWithoutOutbox.Error(), "message_uuid=3"))
+		b.requireEffects(t, effectsBefore...)
+		require.Empty(t, published)
+	})
+
+	t.Run("with AcceptOutputLoss", func(t *testing.T) {
+		s := run(t, func(c *middleware.ChainConfig) { c.AcceptOutputLoss = true })
+
+		s.requireAcked(t, "4")
+
+		require.Equal(t, idsByTopic{"published": {"of-4"}}, published)
+	})
 }
 
 // A12: the application's middlewares run on every retry, outside the transaction. Their failures are retried too.
@@ -118,6 +140,7 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			_, err := uow.Tx[*sql.Tx](msg.Context())
 			require.ErrorIs(t, err, uow.ErrNoTransaction)
+
 			produced, err := next(msg)
 			seen = append(seen, err)
 			if len(seen) == 1 {
@@ -127,8 +150,12 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 		}
 	}
 
-	s := start(t, effect, b.fullChain(t, func(c *middleware.ChainConfig) { c.Application = []message.HandlerMiddleware{own} })...)
-	require.True(t, s.deliver(t, "m", ""))
+	s := startRouter(t, writeEffect, b.fullChain(t, func(c *middleware.ChainConfig) {
+		c.Application = []message.HandlerMiddleware{own}
+	})...)
+
+	s.requireAcked(t, "m")
+
 	require.Equal(t, []error{nil, nil}, seen)
 	b.requireEffects(t, "m")
 }
@@ -136,29 +163,33 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 // B6: a message goes to the dead-letter topic after its first failed delivery.
 func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
 	b := newBench(t)
-	dead := letters{}
-	s := start(t, func(*message.Message) error { return errPlanned }, b.fullChain(t, func(c *middleware.ChainConfig) {
+	dead := idsByTopic{}
+	fails := func(*message.Message) error { return errPlanned }
+	s := startRouter(t, fails, b.fullChain(t, func(c *middleware.ChainConfig) {
 		c.DeadLetterTopic = "dead"
 		c.DeadLetterPublisher = dead
 	})...)
 
-	require.True(t, s.deliver(t, "m", ""))
-	require.Equal(t, letters{"dead": {"m"}}, dead)
+	s.requireAcked(t, "m")
+
+	require.Equal(t, idsByTopic{"dead": {"m"}}, dead)
 	require.Empty(t, b.dead(t))
-	require.Equal(t, 1, b.log.Count("error", "goes to the dead-letter topic", "message_uuid=m", "dead_letter_topic=dead"))
+	require.Equal(t, 1, b.log.Count("error", "goes to the dead-letter topic",
+		"message_uuid=m", "dead_letter_topic=dead"))
 }
 
 // B6: a panic in the dead-letter publisher, here a nil pointer, counts as a failed attempt.
 func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 	b := newBench(t)
-	s := start(t, func(*message.Message) error { return errPlanned }, b.fullChain(t, func(c *middleware.ChainConfig) {
+	fails := func(*message.Message) error { return errPlanned }
+	s := startRouter(t, fails, b.fullChain(t, func(c *middleware.ChainConfig) {
 		c.DeadLetterTopic = "dead"
 		c.DeadLetterPublisher = (*gochannel.GoChannel)(nil)
 		c.Policy.MaxAttempts = 2
 	})...)
 
-	require.False(t, s.deliver(t, "m", ""))
-	require.True(t, s.deliver(t, "m", ""))
+	s.requireNacked(t, "m")
+	s.requireAcked(t, "m")
 
 	dead := b.dead(t)
 	require.Len(t, dead, 1)
@@ -170,26 +201,25 @@ func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 // the message immediately.
 func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		runs := 0
-		handler := nothing(func(msg *message.Message) error {
+		handler := withoutOutput(func(msg *message.Message) error {
 			runs++
 			if runs == 1 {
 				return fmt.Errorf("the rates are away: %w", backoff.RetryAfter(60))
 			}
-			return effect(msg)
+			return writeEffect(msg)
 		})
 
-		for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
+		chain := b.fullChain(t, func(c *middleware.ChainConfig) {
 			c.DeadLetterPublisher = fake.Forbidden(t)
 			c.DeadLetterTopic = "dead"
 			c.Policy.Longest = time.Hour
-		})) {
-			handler = m(handler)
-		}
+		})
+		handler = wrap(handler, chain)
 
 		require.NoError(t, call(t, handler, "m"))
 		require.GreaterOrEqual(t, time.Since(began), time.Minute)
@@ -198,70 +228,99 @@ func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// letters is a publisher that records message IDs by topic.
-type letters map[string][]string
+// wrap applies middlewares to a handler as a router does, with the first one outermost.
+func wrap(handler message.HandlerFunc, chain []message.HandlerMiddleware) message.HandlerFunc {
+	for _, m := range slices.Backward(chain) {
+		handler = m(handler)
+	}
+	return handler
+}
 
-func (l letters) Publish(topic string, messages ...*message.Message) error {
+// idsByTopic is a publisher that records message IDs by topic.
+type idsByTopic map[string][]string
+
+func (l idsByTopic) Publish(topic string, messages ...*message.Message) error {
 	for _, msg := range messages {
 		l[topic] = append(l[topic], msg.UUID)
 	}
 	return nil
 }
-func (letters) Close() error { return nil }
+
+func (idsByTopic) Close() error { return nil }
 
 // D4: Chain reports all validation errors together, each with the field, the limit and the fix.
 func TestD4_FaultsOfAChain(t *testing.T) {
-	_, err := middleware.Chain(middleware.ChainConfig{})
-	require.EqualError(t, err, "chain: Inbox is nil; pass inboxstore.New(work)")
+	t.Run("no inbox", func(t *testing.T) {
+		_, err := middleware.Chain(middleware.ChainConfig{})
 
-	work := uow.New(uow.SQL(nil), dialect.Dialect{})
-	_, err = middleware.Chain(middleware.ChainConfig{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)})
-	require.EqualError(t, err, work.Validate().Error(), "once for both")
-
-	_, err = middleware.Chain(middleware.ChainConfig{Inbox: (*inboxstore.Store)(nil)})
-	require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
-
-	_, err = middleware.Chain(middleware.ChainConfig{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.NewMemory(uow.NewMemory())})
-	require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
-
-	_, err = middleware.Chain(middleware.ChainConfig{
-		UnitOfWork: uow.NewMemory(), Inbox: inboxstore.NewMemory(uow.NewMemory()), Outbox: outboxstore.NewMemory(uow.NewMemory()),
-		Application: []message.HandlerMiddleware{middleware.Recover, nil}, DeadLetterTopic: "dead",
-		Retry:       middleware.RetryConfig{Tries: -1, Interval: -time.Second},
-		Policy:      middleware.RetryPolicy{MaxAttempts: 2, Pauses: []time.Duration{time.Second, 0}, Hold: -1},
-		Transaction: middleware.UnitOfWorkConfig{Retries: -1, WaitMax: -1},
+		require.EqualError(t, err, "chain: Inbox is nil; pass inboxstore.New(work)")
 	})
 
-	for _, want := range []string{
-		"UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset", "Outbox and Inbox use different units of work; create both with the same unit of work",
-		"Application[1] is nil; remove it", "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither",
-		"Retry.Tries must not be negative, got -1; use 0 for the default", "Retry.Interval must not be negative, got -1s; use 0 for the default",
-		"Policy.Pauses[1] must be positive, got 0s",
-		"Policy.MaxAttempts is 2, so only the first 1 of the 2 Pauses", "Policy.Hold must not be negative, got -1ns",
-		"Transaction.Retries must not be negative, got -1; use 0 for the default", "Transaction.WaitMax must not be negative, got -1ns",
-	} {
-		require.ErrorContains(t, err, want)
-	}
+	t.Run("an invalid unit of work", func(t *testing.T) {
+		work := uow.New(uow.SQL(nil), dialect.Dialect{})
+
+		_, err := middleware.Chain(middleware.ChainConfig{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)})
+
+		require.EqualError(t, err, work.Validate().Error(), "once for both")
+	})
+
+	t.Run("a nil store", func(t *testing.T) {
+		cfg := middleware.ChainConfig{Inbox: (*inboxstore.Store)(nil)}
+		_, err := middleware.Chain(cfg)
+		require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
+
+		cfg.Outbox = outboxstore.NewMemory(uow.NewMemory())
+		_, err = middleware.Chain(cfg)
+		require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
+	})
+
+	t.Run("several problems", func(t *testing.T) {
+		_, err := middleware.Chain(middleware.ChainConfig{
+			UnitOfWork:      uow.NewMemory(),
+			Inbox:           inboxstore.NewMemory(uow.NewMemory()),
+			Outbox:          outboxstore.NewMemory(uow.NewMemory()),
+			Application:     []message.HandlerMiddleware{middleware.Recover, nil},
+			DeadLetterTopic: "dead",
+			Retry:           middleware.RetryConfig{Tries: -1, Interval: -time.Second},
+			Policy:          middleware.RetryPolicy{MaxAttempts: 2, Pauses: []time.Duration{time.Second, 0}, Hold: -1},
+			Transaction:     middleware.UnitOfWorkConfig{Retries: -1, WaitMax: -1},
+		})
+
+		for _, want := range []string{
+			"UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset",
+			"Outbox and Inbox use different units of work; create both with the same unit of work",
+			"Application[1] is nil; remove it",
+			"only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither",
+			"Retry.Tries must not be negative, got -1; use 0 for the default",
+			"Retry.Interval must not be negative, got -1s; use 0 for the default",
+			"Policy.Pauses[1] must be positive, got 0s",
+			"Policy.MaxAttempts is 2, so only the first 1 of the 2 Pauses",
+			"Policy.Hold must not be negative, got -1ns",
+			"Transaction.Retries must not be negative, got -1; use 0 for the default",
+			"Transaction.WaitMax must not be negative, got -1ns",
+		} {
+			require.ErrorContains(t, err, want)
+		}
+	})
 }
 
 // A19: an interrupted delivery is nacked. It is neither retried in process nor counted as an attempt.
 func TestA19_ChainGivesBackWhatIsNotTheMessagesFault(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 
 	runs := 0
-	handler := nothing(func(msg *message.Message) error {
+	handler := withoutOutput(func(msg *message.Message) error {
 		runs++
 		msg.Nack()
 		return nil
 	})
 
-	for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
+	chain := b.fullChain(t, func(c *middleware.ChainConfig) {
 		c.Policy.MaxAttempts = 1
 		c.Policy.Hold = time.Millisecond
-	})) {
-		handler = m(handler)
-	}
+	})
+	handler = wrap(handler, chain)
 
 	require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInterrupted)
 	require.Equal(t, 1, runs)

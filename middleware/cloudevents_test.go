@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -12,23 +13,33 @@ import (
 
 // A11: a CloudEvent is identified by its source and ID, with the header prefix of any protocol binding.
 func TestA11_CloudEventsOfTwoSources(t *testing.T) {
-	id := func(metadata ...string) string {
+	id := func(metadata message.Metadata) string {
 		msg := message.NewMessage("uuid", nil)
-		for i := 0; i < len(metadata); i += 2 {
-			msg.Metadata[metadata[i]] = metadata[i+1]
-		}
+		maps.Copy(msg.Metadata, metadata)
 		return middleware.CloudEventID(msg)
 	}
 
-	for _, prefix := range []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"} {
-		assert.Equal(t, "/studio 1", id(prefix+"source", "/studio", prefix+"id", "1"), prefix)
-	}
+	t.Run("every binding", func(t *testing.T) {
+		for _, prefix := range []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"} {
+			assert.Equal(t, "/studio 1", id(message.Metadata{prefix + "source": "/studio", prefix + "id": "1"}), prefix)
+		}
+	})
 
-	assert.Equal(t, "/studio 1", id("Ce-Source", "/studio", "Ce-Id", "1"), "as Go's HTTP server writes it")
-	assert.Equal(t, "uuid", id(), "no event")
-	assert.Equal(t, "uuid", id("ce-source", "/studio"), "an event without an id is none")
+	t.Run("headers as Go's HTTP server writes them", func(t *testing.T) {
+		assert.Equal(t, "/studio 1", id(message.Metadata{"Ce-Source": "/studio", "Ce-Id": "1"}))
+	})
 
-	long := strings.Repeat("x", 250)
-	assert.Len(t, id("ce-source", long, "ce-id", "123456"), 64)
-	assert.NotEqual(t, id("ce-source", long, "ce-id", "123456"), id("ce-source", long, "ce-id", "123457"))
+	t.Run("other messages keep their UUID", func(t *testing.T) {
+		assert.Equal(t, "uuid", id(nil), "no event")
+		assert.Equal(t, "uuid", id(message.Metadata{"ce-source": "/studio"}), "a source without an ID")
+	})
+
+	t.Run("long IDs are shortened but stay distinct", func(t *testing.T) {
+		long := strings.Repeat("x", 250)
+		first := id(message.Metadata{"ce-source": long, "ce-id": "123456"})
+		second := id(message.Metadata{"ce-source": long, "ce-id": "123457"})
+
+		assert.Len(t, first, 64)
+		assert.NotEqual(t, first, second)
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"testing"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -39,7 +38,9 @@ func TestA7_ConflictIsLoggedWithItsCause(t *testing.T) {
 	b := newBench(t)
 	for cause, lockOrder := range map[error]bool{deadlockError{}: true, serializationFailure{}: false} {
 		work := uow.New(&firstCommitFails{err: cause}, dialect.Postgres)
-		require.NoError(t, call(t, middleware.UnitOfWork(work, b.uowCfg)(nothing(func(*message.Message) error { return nil })), "m1"))
+		handler := middleware.UnitOfWork(work, b.uowCfg)(returning(nil))
+
+		require.NoError(t, call(t, handler, "m1"))
 		require.True(t, b.log.Has("info", "transaction_conflict", cause.Error()), b.log)
 		require.Equal(t, lockOrder, b.log.Has("info", "transaction_conflict", cause.Error(), "fixed order"), b.log)
 	}

@@ -22,23 +22,27 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// flaky is a database that is intermittently unavailable. The counters begin, commit and ping hold the remaining
-// failures of each operation; -1 means that it always fails.
-type flaky struct {
+// flakyDatabase is a database that is intermittently unavailable. The counters begin, commit and ping hold the remaining
+// failures of each operation.
+type flakyDatabase struct {
 	uow.Beginner
 	fault               error
 	begin, commit, ping atomic.Int32
 	begun               atomic.Int32
 }
 
-func newFlaky(b *bench) *flaky {
-	f := &flaky{Beginner: uow.SQL(b.db), fault: &net.OpError{Op: "dial", Err: io.EOF}}
-	b.on(f)
+// always is the value of a counter whose operation never succeeds.
+const always = -1
+
+// newFlakyDatabase makes the bench use a database that works until the test sets a counter.
+func newFlakyDatabase(b *bench) *flakyDatabase {
+	f := &flakyDatabase{Beginner: uow.SQL(b.db), fault: &net.OpError{Op: "dial", Err: io.EOF}}
+	b.useDriver(f)
 	return f
 }
 
-// due reports whether the operation should fail, and decrements left if it is positive.
-func due(left *atomic.Int32) bool {
+// takeFailure reports whether the operation should fail, and decrements left if it is positive.
+func takeFailure(left *atomic.Int32) bool {
 	for {
 		n := left.Load()
 		if n <= 0 {
@@ -50,17 +54,17 @@ func due(left *atomic.Int32) bool {
 	}
 }
 
-func (f *flaky) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+func (f *flakyDatabase) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	f.begun.Add(1)
-	if due(&f.begin) {
+	if takeFailure(&f.begin) {
 		return nil, f.fault
 	}
 	conn, err := f.Beginner.Begin(ctx, opts)
-	return flakyConn{conn, f}, err
+	return flakyConn{Conn: conn, of: f}, err
 }
 
-func (f *flaky) Ping(ctx context.Context) error {
-	if due(&f.ping) {
+func (f *flakyDatabase) Ping(ctx context.Context) error {
+	if takeFailure(&f.ping) {
 		return f.fault
 	}
 	return f.Beginner.Ping(ctx)
@@ -68,11 +72,11 @@ func (f *flaky) Ping(ctx context.Context) error {
 
 type flakyConn struct {
 	uow.Conn
-	of *flaky
+	of *flakyDatabase
 }
 
 func (c flakyConn) Commit(ctx context.Context) error {
-	if due(&c.of.commit) {
+	if takeFailure(&c.of.commit) {
 		return errors.Join(driver.ErrBadConn, c.Rollback(ctx))
 	}
 	return c.Conn.Commit(ctx)
@@ -83,27 +87,28 @@ func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 	for name, fault := range map[string]error{
 		"unreachable": &net.OpError{Op: "dial", Err: io.EOF},
 		"no conn":     driver.ErrBadConn,
-		"read-only":   engineError(8),
-		"disk full":   engineError(13),
+		"read-only":   sqliteReadOnly,
+		"disk full":   sqliteFull,
 		"any other":   errPlanned, // a failure to begin is never caused by the message
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
-			f := newFlaky(b)
+			f := newFlakyDatabase(b)
 			f.fault = fault
 			f.begin.Store(7)
 
-			s := start(t, effect, b.fullChain(t, func(c *middleware.ChainConfig) {
+			s := startRouter(t, writeEffect, b.fullChain(t, func(c *middleware.ChainConfig) {
 				c.DeadLetterPublisher = fake.Forbidden(t)
 				c.Retry.Interval = time.Hour
 				c.DeadLetterTopic = "dead"
 			})...)
 
-			require.True(t, s.deliver(t, "m", ""))
+			s.requireAcked(t, "m")
+
 			require.Equal(t, int32(8), f.begun.Load())
 			b.requireEffects(t, "m")
-			require.Equal(t, 1, b.log.Count("error", "Database is away", "message_uuid=m", "consumer=consumer", "next_try_in="),
-				"one line in ten seconds, not one a try: %s", b.log)
+			logged := b.log.Count("error", "Database is away", "message_uuid=m", "consumer=consumer", "next_try_in=")
+			require.Equal(t, 1, logged, "one line in ten seconds, not one per retry: %s", b.log)
 			b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1})
 		})
 	}
@@ -111,14 +116,14 @@ func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 
 func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 	b := newBench(t)
-	f := newFlaky(b)
-	f.begin.Store(-1)
+	f := newFlakyDatabase(b)
+	f.begin.Store(always)
 	closing := make(chan struct{})
 	b.uowCfg.Closing = closing
 	b.uowCfg.WaitInitial = time.Hour
 	b.uowCfg.WaitMax = time.Hour
 
-	handler := b.once(nothing(effect))
+	handler := b.withInbox(withoutOutput(writeEffect))
 
 	for name, end := range map[string]func(cancel func()){
 		"delivery": func(cancel func()) { cancel() },
@@ -146,14 +151,14 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 	}
 }
 
-// expiring is a context that is canceled after a number of calls to Err.
-type expiring struct {
+// expiringContext is a context that is canceled after a number of calls to Err.
+type expiringContext struct {
 	context.Context
 	cancel context.CancelFunc
 	left   atomic.Int32
 }
 
-func (c *expiring) Err() error {
+func (c *expiringContext) Err() error {
 	if c.left.Add(-1) < 0 {
 		c.cancel()
 	}
@@ -162,13 +167,13 @@ func (c *expiring) Err() error {
 
 func TestA19_CancellationAtAnyPointOfAnOutageInterrupts(t *testing.T) {
 	b := newBench(t)
-	newFlaky(b).begin.Store(-1)
+	newFlakyDatabase(b).begin.Store(always)
 	b.uowCfg.WaitInitial = time.Microsecond
 	b.uowCfg.WaitMax = time.Microsecond
 
-	handler := b.once(nothing(effect))
+	handler := b.withInbox(withoutOutput(writeEffect))
 	for calls := range int32(20) {
-		ctx := &expiring{}
+		ctx := &expiringContext{}
 		ctx.Context, ctx.cancel = context.WithCancel(t.Context())
 		ctx.left.Store(calls)
 		_, err := handler(message.NewMessageWithContext(ctx, "m", nil))
@@ -180,11 +185,15 @@ func TestA19_CancellationAtAnyPointOfAnOutageInterrupts(t *testing.T) {
 // would retry the message indefinitely.
 func TestA19_ConnectionLostThreeTimesIsCharged(t *testing.T) {
 	b := newBench(t)
-	f := newFlaky(b)
-	f.commit.Store(-1)
+	f := newFlakyDatabase(b)
+	f.commit.Store(always)
 	runs := 0
+	handler := b.withInbox(withoutOutput(func(msg *message.Message) error {
+		runs++
+		return writeEffect(msg)
+	}))
 
-	err := call(t, b.once(nothing(func(msg *message.Message) error { runs++; return effect(msg) })), "m")
+	err := call(t, handler, "m")
 	require.ErrorIs(t, err, uow.ErrOutcomeUnknown)
 	require.ErrorContains(t, err, "was lost 3 times")
 	require.False(t, inbox.Transient(err), "the retry policy and the dead-letter path are to see it")
@@ -192,42 +201,48 @@ func TestA19_ConnectionLostThreeTimesIsCharged(t *testing.T) {
 	b.requireEffects(t)
 
 	f.commit.Store(2) // two lost connections are still treated as a network problem
-	require.NoError(t, call(t, b.once(nothing(effect)), "m"))
+	require.NoError(t, call(t, b.withInbox(withoutOutput(writeEffect)), "m"))
 	b.requireEffects(t, "m")
 }
 
 // A8: the commit succeeds, but its response is lost. The retry finds the inbox row and skips the handler.
 func TestA8_LostAnswerOfACommitIsNoSecondEffect(t *testing.T) {
 	b := newBench(t)
-	f := newFlaky(b)
-	lost := &losesAnswer{flaky: f}
-	b.on(lost)
+	f := newFlakyDatabase(b)
+	lost := &losesAnswer{flakyDatabase: f}
+	b.useDriver(lost)
 	lost.left.Store(1)
-	runs := 0
 
-	require.NoError(t, call(t, b.once(nothing(func(msg *message.Message) error { runs++; return effect(msg) })), "m"))
+	runs := 0
+	handler := b.withInbox(withoutOutput(func(msg *message.Message) error {
+		runs++
+		return writeEffect(msg)
+	}))
+
+	require.NoError(t, call(t, handler, "m"))
 	require.Equal(t, 1, runs)
 	b.requireEffects(t, "m")
 }
 
+// losesAnswer is a database whose commits succeed but report a broken connection, until left reaches zero.
 type losesAnswer struct {
-	*flaky
+	*flakyDatabase
 	left atomic.Int32
 }
 
 func (l *losesAnswer) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
-	conn, err := l.flaky.Begin(ctx, opts)
-	return answerless{conn, l}, err
+	conn, err := l.flakyDatabase.Begin(ctx, opts)
+	return losesAnswerConn{Conn: conn, of: l}, err
 }
 
-type answerless struct {
+type losesAnswerConn struct {
 	uow.Conn
 	of *losesAnswer
 }
 
-func (c answerless) Commit(ctx context.Context) error {
+func (c losesAnswerConn) Commit(ctx context.Context) error {
 	err := c.Conn.Commit(ctx)
-	if due(&c.of.left) {
+	if takeFailure(&c.of.left) {
 		return errors.Join(err, driver.ErrBadConn)
 	}
 	return err
@@ -237,19 +252,30 @@ func (c answerless) Commit(ctx context.Context) error {
 // too, the cause is ambiguous, so the delivery waits and is retried.
 func TestA19_NetworkErrorOfTheHandlersOwn(t *testing.T) {
 	b := newBench(t)
-	f := newFlaky(b)
+	f := newFlakyDatabase(b)
 	own := &net.OpError{Op: "dial", Err: errors.New("the other service is away")}
 	runs := 0
 
-	err := call(t, b.once(nothing(func(*message.Message) error { runs++; return own })), "m")
-	require.Equal(t, own, err)
-	require.Equal(t, 1, runs)
-	require.Zero(t, b.log.Count("error"))
+	handler := b.withInbox(withoutOutput(func(*message.Message) error {
+		runs++
+		return own
+	}))
 
-	f.ping.Store(3)
-	runs = 0
-	require.Equal(t, own, call(t, b.once(nothing(func(*message.Message) error { runs++; return own })), "m"))
-	require.Equal(t, 4, runs)
+	t.Run("the database responds", func(t *testing.T) {
+		require.Equal(t, own, call(t, handler, "m"))
+
+		require.Equal(t, 1, runs)
+		require.Zero(t, b.log.Count("error"))
+	})
+
+	t.Run("three pings fail", func(t *testing.T) {
+		f.ping.Store(3)
+		runs = 0
+
+		require.Equal(t, own, call(t, handler, "m"))
+
+		require.Equal(t, 4, runs)
+	})
 }
 
 // A missing inbox table is not a handler failure: the delivery waits until the table exists.
@@ -259,7 +285,7 @@ func TestA19_StoreThatFailsIsWaitedFor(t *testing.T) {
 	require.NoError(t, err)
 
 	result := make(chan error, 1)
-	handler := b.once(nothing(effect))
+	handler := b.withInbox(withoutOutput(writeEffect))
 	go func() {
 		_, err := handler(message.NewMessageWithContext(t.Context(), "m", nil))
 		result <- err
@@ -277,10 +303,12 @@ func TestA19_StoreThatFailsIsWaitedFor(t *testing.T) {
 // Errors that waiting cannot fix are returned immediately, even while the database is unavailable.
 func TestA19_ErrorsThatAreNotInfrastructure(t *testing.T) {
 	b := newBench(t)
-	f := newFlaky(b)
-	f.ping.Store(-1)
+	f := newFlakyDatabase(b)
+	f.ping.Store(always)
+
 	for _, fault := range []error{inbox.ErrInFlight, inbox.ErrPhantom, inbox.ErrInterrupted} {
 		wrapped := fmt.Errorf("somewhere: %w", fault)
-		require.Equal(t, wrapped, call(t, middleware.UnitOfWork(b.work, b.uowCfg)(nothing(func(*message.Message) error { return wrapped })), "m"))
+		handler := middleware.UnitOfWork(b.work, b.uowCfg)(returning(wrapped))
+		require.Equal(t, wrapped, call(t, handler, "m"))
 	}
 }

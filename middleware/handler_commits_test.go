@@ -12,13 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// ends returns a handler that writes its effect. On its first run, it also calls end on the transaction and returns result.
-func ends(t *testing.T, end func(*sql.Tx) error, result error) message.NoPublishHandlerFunc {
+// endsTransaction returns a handler that writes its effect. On its first run, it also calls end on the transaction
+// and returns result.
+func endsTransaction(t *testing.T, end func(*sql.Tx) error, result error) message.NoPublishHandlerFunc {
 	ended := false
 	return func(msg *message.Message) error {
-		if err := effect(msg); err != nil || ended {
+		if err := writeEffect(msg); err != nil || ended {
 			return err
 		}
+
 		ended = true
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		require.NoError(t, err)
@@ -30,11 +32,14 @@ func ends(t *testing.T, end func(*sql.Tx) error, result error) message.NoPublish
 func TestA9_HandlerCommitsAndSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := start(t, ends(t, (*sql.Tx).Commit, nil), b.chain(middleware.Recover)...)
-		require.True(t, s.deliver(t, "m", ""))
-		require.True(t, s.deliver(t, "m", ""))
+		s := startRouter(t, endsTransaction(t, (*sql.Tx).Commit, nil), b.chain(middleware.Recover)...)
+
+		s.requireAcked(t, "m")
+		s.requireAcked(t, "m")
+
 		b.requireEffects(t, "m")
-		require.Equal(t, 1, b.log.Count("info", "WARNING: the handler committed the transaction itself", "message_uuid=m", "consumer=consumer"))
+		require.Equal(t, 1, b.log.Count("info", "WARNING: the handler committed the transaction itself",
+			"message_uuid=m", "consumer=consumer"))
 		require.Zero(t, b.log.Count("error"))
 		b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.skipped": 1})
 	})
@@ -43,15 +48,20 @@ func TestA9_HandlerCommitsAndSucceeds(t *testing.T) {
 func TestA9_HandlerCommitsAndFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := start(t, ends(t, (*sql.Tx).Commit, errPlanned), b.chain(middleware.Recover)...)
-		require.False(t, s.deliver(t, "m", ""))
-		require.True(t, s.deliver(t, "m", ""), "what was committed with the row would be done twice")
+		s := startRouter(t, endsTransaction(t, (*sql.Tx).Commit, errPlanned), b.chain(middleware.Recover)...)
+
+		s.requireNacked(t, "m")
+		s.requireAcked(t, "m", "what was committed with the row would be done twice")
+
 		b.requireEffects(t, "m")
-		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "redeliveries are skipped", "the rest of the handler will never run",
+		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "redeliveries are skipped",
+			"the rest of the handler will never run",
 			errPlanned.Error(), "message_uuid=m", "consumer=consumer"))
 		require.Zero(t, b.log.Count("info", "WARNING")+b.log.Count("error", "WARNING"))
 		b.requireCounts(t, "consumer", map[string]int64{
-			"watermill_inbox.failed": 1, "watermill_inbox.abandon_refused": 1, "watermill_inbox.skipped": 1,
+			"watermill_inbox.failed":          1,
+			"watermill_inbox.abandon_refused": 1,
+			"watermill_inbox.skipped":         1,
 		})
 	})
 }
@@ -59,13 +69,14 @@ func TestA9_HandlerCommitsAndFails(t *testing.T) {
 func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := start(t, func(msg *message.Message) error {
-			_ = ends(t, (*sql.Tx).Commit, nil)(msg)
+		s := startRouter(t, func(msg *message.Message) error {
+			_ = endsTransaction(t, (*sql.Tx).Commit, nil)(msg)
 			panic("planned")
 		}, b.chain(middleware.Recover)...)
 
-		require.False(t, s.deliver(t, "m", ""))
-		require.True(t, s.deliver(t, "m", ""))
+		s.requireNacked(t, "m")
+		s.requireAcked(t, "m")
+
 		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed"))
 		b.requireEffects(t, "m")
 	})
@@ -75,10 +86,12 @@ func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 func TestA9_HandlerRollsBackAndSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := start(t, ends(t, (*sql.Tx).Rollback, nil), b.chain(middleware.Recover)...)
-		require.False(t, s.deliver(t, "m", ""))
+		s := startRouter(t, endsTransaction(t, (*sql.Tx).Rollback, nil), b.chain(middleware.Recover)...)
+
+		s.requireNacked(t, "m")
 		b.requireEffects(t)
-		require.True(t, s.deliver(t, "m", ""))
+
+		s.requireAcked(t, "m")
 		b.requireEffects(t, "m")
 		b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1})
 	})
@@ -87,11 +100,13 @@ func TestA9_HandlerRollsBackAndSucceeds(t *testing.T) {
 func TestA9_HandlerRollsBackAndFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		handler := b.once(nothing(ends(t, (*sql.Tx).Rollback, errPlanned)))
+		handler := b.withInbox(withoutOutput(endsTransaction(t, (*sql.Tx).Rollback, errPlanned)))
+
 		err := call(t, handler, "m")
 		require.ErrorIs(t, err, errPlanned)
 		require.ErrorIs(t, err, uow.ErrEnded)
 		b.requireEffects(t)
+
 		require.NoError(t, call(t, handler, "m"))
 		b.requireEffects(t, "m")
 	})

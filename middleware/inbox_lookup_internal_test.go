@@ -12,6 +12,8 @@ import (
 func TestCanceledLookupLogsNoError(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	err := retryLookup(ctx, nil, func(err error) { t.Errorf("logged: %v", err) }, ctx.Err)
+
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
 }

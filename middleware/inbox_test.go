@@ -30,10 +30,12 @@ func (b *bench) chain(outer ...message.HandlerMiddleware) []message.HandlerMiddl
 
 func TestA4_RedeliveryIsAckedWithoutTheHandler(t *testing.T) {
 	b := newBench(t)
-	s := start(t, effect, b.chain()...)
-	require.True(t, s.deliver(t, "m", ""))
-	require.True(t, s.deliver(t, "m", ""))
-	require.True(t, s.deliver(t, "other", ""))
+	s := startRouter(t, writeEffect, b.chain()...)
+
+	s.requireAcked(t, "m")
+	s.requireAcked(t, "m")
+	s.requireAcked(t, "other")
+
 	b.requireEffects(t, "m", "other")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 2, "watermill_inbox.skipped": 1})
 	require.Equal(t, 1, b.log.Count("debug", "skipped", "message_uuid=m", "consumer=consumer"))
@@ -43,7 +45,7 @@ func TestA4_RedeliveryIsAckedWithoutTheHandler(t *testing.T) {
 // message that first used the idempotency key.
 func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 
 	b.cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
 		if msg.UUID == "kept" {
@@ -52,15 +54,19 @@ func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 		return "acme", "order 7"
 	}
 
-	h := b.once(nothing(effect))
+	h := b.withInbox(withoutOutput(writeEffect))
 	require.NoError(t, call(t, h, "first"))
 	require.NoError(t, call(t, h, "first"))
 	require.Zero(t, b.log.Count("debug", "first_message_uuid"), "it is the message itself")
 
 	require.NoError(t, call(t, h, "second"))
-	require.Equal(t, 1, b.log.Count("debug", "duplicate of a processed message", "message_uuid=second", "first_message_uuid=first", "idempotency_key=order 7", "tenant=acme"), b.log)
+	require.Equal(t, 1, b.log.Count("debug", "duplicate of a processed message",
+		"message_uuid=second", "first_message_uuid=first", "idempotency_key=order 7", "tenant=acme"), b.log)
 
-	_, err := b.store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "consumer", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", nil)}})
+	_, err := b.store.AcceptOwn(t.Context(), inboxstore.Envelope{
+		Consumer: "consumer",
+		Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", nil)},
+	})
 	require.NoError(t, err)
 	require.NoError(t, call(t, h, "kept"))
 	require.Equal(t, 1, b.log.Count("debug", "duplicate of an accepted message", "message_uuid=kept"), b.log)
@@ -69,13 +75,23 @@ func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 
 func TestA1_A2_KeyFromTheConfiguration(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "billing" }
+	b.cfg.Consumer = consumerNamed("billing")
 	b.cfg.MessageID = func(msg *message.Message) string { return string(msg.Payload) }
-	b.cfg.IdempotencyKey = func(msg *message.Message) (string, string) { return "tenant", msg.Metadata.Get("order") }
-	runs := 0
+	b.cfg.IdempotencyKey = func(msg *message.Message) (string, string) {
+		return "tenant", msg.Metadata.Get("order")
+	}
 
-	handler := b.once(nothing(func(*message.Message) error { runs++; return nil }))
-	for _, d := range []struct{ payload, order string }{{"1", "a"}, {"1", "b"}, {"2", "a"}, {"3", "c"}, {"4", ""}, {"5", ""}} {
+	runs := 0
+	handler := b.withInbox(withoutOutput(func(*message.Message) error { runs++; return nil }))
+
+	for _, d := range []struct{ payload, order string }{
+		{payload: "1", order: "a"},
+		{payload: "1", order: "b"},
+		{payload: "2", order: "a"},
+		{payload: "3", order: "c"},
+		{payload: "4"},
+		{payload: "5"},
+	} {
 		msg := message.NewMessageWithContext(t.Context(), "same", []byte(d.payload))
 		msg.Metadata.Set("order", d.order)
 		_, err := handler(msg)
@@ -83,17 +99,27 @@ func TestA1_A2_KeyFromTheConfiguration(t *testing.T) {
 	}
 
 	require.Equal(t, 4, runs, "1, 3, 4 and 5")
-	require.Equal(t, []string{"billing/1/tenant/a", "billing/3/tenant/c", "billing/4/tenant/-", "billing/5/tenant/-"},
-		b.column(t, `SELECT consumer || '/' || message_id || '/' || tenant_id || '/' || coalesce(idempotency_key, '-') FROM inbox_messages ORDER BY 1`))
+	keys := b.column(t, `
+		SELECT consumer || '/' || message_id || '/' || tenant_id || '/' || coalesce(idempotency_key, '-')
+		FROM inbox_messages ORDER BY 1`)
+	require.Equal(t, []string{
+		"billing/1/tenant/a", "billing/3/tenant/c", "billing/4/tenant/-", "billing/5/tenant/-",
+	}, keys)
 	b.requireCounts(t, "billing", map[string]int64{"watermill_inbox.handled": 4, "watermill_inbox.skipped": 2})
 }
 
 func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 	b := newBench(t)
-	failures := []func(){func() {}, func() { panic("planned") }, func() { panic(errPlanned) }, func() { panic(42) }}
+	failures := []func(){
+		func() {},
+		func() { panic("planned") },
+		func() { panic(errPlanned) },
+		func() { panic(42) },
+	}
+
 	run := 0
-	s := start(t, func(msg *message.Message) error {
-		if err := effect(msg); err != nil {
+	s := startRouter(t, func(msg *message.Message) error {
+		if err := writeEffect(msg); err != nil {
 			return err
 		}
 
@@ -107,12 +133,12 @@ func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 	}, b.chain(middleware.Recover)...)
 
 	for range failures {
-		require.False(t, s.deliver(t, "m", ""))
+		s.requireNacked(t, "m")
 		b.requireEffects(t)
 	}
 
-	require.True(t, s.deliver(t, "m", ""))
-	require.True(t, s.deliver(t, "m", ""))
+	s.requireAcked(t, "m")
+	s.requireAcked(t, "m")
 	b.requireEffects(t, "m")
 }
 
@@ -121,32 +147,32 @@ func TestA5_PanicsLeaveNoConnectionOpen(t *testing.T) {
 	b := newBench(t)
 	b.db.SetMaxOpenConns(2)
 
-	s := start(t, func(msg *message.Message) error {
-		if err := effect(msg); err != nil || msg.UUID == "good" {
+	s := startRouter(t, func(msg *message.Message) error {
+		if err := writeEffect(msg); err != nil || msg.UUID == "good" {
 			return err
 		}
 		panic(msg.UUID)
 	}, b.chain(middleware.Recover)...)
 
 	for i := range 20 {
-		require.False(t, s.deliver(t, fmt.Sprint("bad", i), ""))
+		s.requireNacked(t, fmt.Sprint("bad", i))
 	}
 
-	require.True(t, s.deliver(t, "good", ""))
+	s.requireAcked(t, "good")
 	b.requireEffects(t, "good")
 }
 
 // Two instances of one consumer get the same message at the same time.
 func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	r, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
 
 	r.AddMiddleware(b.chain()...)
 	for _, instance := range []string{"one", "two"} {
-		r.AddNoPublisherHandler(instance, "topic", broker, effect)
+		r.AddNoPublisherHandler(instance, "topic", broker, writeEffect)
 	}
 
 	stop := testutil.Run(t, r)
@@ -159,123 +185,148 @@ func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 
 	stop()
 	require.NoError(t, broker.Close())
+
 	b.requireEffects(t, want...)
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 30, "watermill_inbox.skipped": 30})
 }
 
-// stub is a store that returns a fixed result.
-type stub struct {
+// fixedResultStore is a store that returns a fixed result.
+type fixedResultStore struct {
 	outcome inbox.Outcome
 	err     error
 }
 
-func (s stub) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) { return s.outcome, s.err }
-func (stub) Complete(context.Context, inbox.Key) error                    { return nil }
-func (stub) Abandon(context.Context, inbox.Key) (bool, error)             { return true, nil }
+func (s fixedResultStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
+	return s.outcome, s.err
+}
+func (fixedResultStore) Complete(context.Context, inbox.Key) error        { return nil }
+func (fixedResultStore) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }
 
 func TestA4_InFlightGoesBackToTheBroker(t *testing.T) {
 	b := newBench(t)
 	closing := make(chan struct{})
 	close(closing) // skip the delay before the nack
 	b.uowCfg.Closing = closing
-	tries := 0
+
 	retry := wm.Retry{MaxRetries: 5, InitialInterval: time.Hour, ShouldRetry: middleware.ShouldRetry}
 	poison, err := wm.PoisonQueueWithFilter(fake.Forbidden(t), "poison", middleware.ShouldDeadLetter)
 	require.NoError(t, err)
 
+	tries := 0
 	count := func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) { tries++; return next(msg) }
+		return func(msg *message.Message) ([]*message.Message, error) {
+			tries++
+			return next(msg)
+		}
 	}
-	s := start(t, func(*message.Message) error { t.Error("the handler ran"); return nil },
-		poison, retry.Middleware, count, middleware.UnitOfWork(b.work, b.uowCfg), middleware.Inbox(stub{outcome: inbox.InFlight}, b.cfg))
-	require.False(t, s.deliver(t, "m", ""))
+
+	s := startRouter(t, mustNotRun(t),
+		poison,
+		retry.Middleware,
+		count,
+		middleware.UnitOfWork(b.work, b.uowCfg),
+		middleware.Inbox(fixedResultStore{outcome: inbox.InFlight}, b.cfg),
+	)
+	s.requireNacked(t, "m")
+
 	require.Equal(t, 1, tries)
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.in_flight": 1})
 }
 
 func TestA12_WrongOrderIsLoud(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
-	handler := middleware.Inbox(b.store, b.cfg)(middleware.UnitOfWork(b.work, b.uowCfg)(nothing(effect)))
-	require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
+	b.cfg.Consumer = consumerNamed("consumer")
+	withInbox := middleware.Inbox(b.store, b.cfg)
+	write := withoutOutput(writeEffect)
 
-	handler = middleware.Inbox(b.store, b.cfg)(nothing(effect))
-	require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
-
-	other := uow.NewMemory() // the unit of work of another database
-	handler = middleware.UnitOfWork(other, b.uowCfg)(middleware.Inbox(b.store, b.cfg)(nothing(effect)))
-	require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
-	b.requireEffects(t)
+	for name, handler := range map[string]message.HandlerFunc{
+		"the inbox is outside the transaction": withInbox(middleware.UnitOfWork(b.work, b.uowCfg)(write)),
+		"there is no transaction":              withInbox(write),
+		"another database has the transaction": middleware.UnitOfWork(uow.NewMemory(), b.uowCfg)(withInbox(write)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
+			b.requireEffects(t)
+		})
+	}
 }
 
 func TestA11_MissingIdIsBuriedAndAcked(t *testing.T) {
 	b := newBench(t)
-	s := start(t, func(*message.Message) error { t.Error("the handler ran"); return nil },
-		b.fullChain(t)...)
+	s := startRouter(t, mustNotRun(t), b.fullChain(t)...)
 	bad := []string{"", strings.Repeat("x", 256), "a\x00b", "\xc1\xbe"}
 	for _, id := range bad {
-		require.True(t, s.deliver(t, id, "payload"), "%+q", id)
+		require.True(t, s.deliver(t, message.NewMessage(id, []byte("payload"))), "%+q", id)
 	}
 
 	require.Equal(t, []string{"4/topic/payload/invalid-"}, b.column(t, `
-		SELECT count(*) || '/' || topic || '/' || payload || '/' || substr(message_id, 1, 8) FROM inbox_stored WHERE state = 'dead'`))
-	require.Equal(t, []string{"34"}, b.column(t, `SELECT DISTINCT length(message_id) FROM inbox_stored`), "invalid- and a ULID")
+		SELECT count(*) || '/' || topic || '/' || payload || '/' || substr(message_id, 1, 8)
+		FROM inbox_stored WHERE state = 'dead'`))
+	idLengths := b.column(t, `SELECT DISTINCT length(message_id) FROM inbox_stored`)
+	require.Equal(t, []string{"34"}, idLengths, "invalid- and a ULID")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.dead": 4})
-	require.Equal(t, 4, b.log.Count("error", "dead inbox row", "consumer=consumer", "topic=topic", "message_uuid=invalid-"))
+	require.Equal(t, 4, b.log.Count("error", "dead inbox row",
+		"consumer=consumer", "topic=topic", "message_uuid=invalid-"))
 	require.NotContains(t, b.log.String(), strings.Repeat("x", 256))
 }
 
 // Errors that do not concern the incoming message's ID are left to the retry and dead-letter middlewares.
 func TestA11_OtherErrorsAreNotBuried(t *testing.T) {
 	b := newBench(t)
+	cfg := middleware.AttemptsConfig{InboxConfig: b.cfg}
 
 	// Here ErrNoMessageID comes from the handler and concerns an outgoing message. The incoming ID is valid.
 	for _, err := range []error{errPlanned, inbox.ErrInFlight, inbox.ErrPhantom, inbox.ErrNoMessageID} {
-		handler := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(nothing(func(*message.Message) error { return err }))
+		handler := middleware.Attempts(b.store, cfg)(returning(err))
 		require.Equal(t, err, call(t, handler, "m"))
 	}
 
-	broken := burier{b.store, errPlanned}
-	err := call(t, middleware.Attempts(broken, middleware.AttemptsConfig{InboxConfig: b.cfg})(b.once(nothing(effect))), "")
+	// An invalid message that cannot be stored as dead must not be acked.
+	broken := failingBuryStore{FailureStore: b.store, err: errPlanned}
+	err := call(t, middleware.Attempts(broken, cfg)(b.withInbox(withoutOutput(writeEffect))), "")
 	require.ErrorIs(t, err, errPlanned, "not acked: nobody has it")
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
 	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_messages`))
 }
 
-// burier is a store that fails to save dead messages.
-type burier struct {
+// failingBuryStore is a store that fails to save dead messages.
+type failingBuryStore struct {
 	middleware.FailureStore
 	err error
 }
 
-func (b burier) Bury(context.Context, inbox.Dead) error { return b.err }
+func (b failingBuryStore) Bury(context.Context, inbox.Dead) error { return b.err }
 
 func TestA11_PhantomIsNackedAndLeavesNothing(t *testing.T) {
 	b := newBench(t)
-	s := start(t, func(*message.Message) error { t.Error("the handler ran"); return nil },
-		b.chain(middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg}), middleware.Recover)...)
+	attempts := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})
+	s := startRouter(t, mustNotRun(t), b.chain(attempts, middleware.Recover)...)
 	for range 10 {
-		require.False(t, s.deliver(t, "", ""))
+		s.requireNacked(t, "")
 	}
-
 	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_stored`))
-	require.True(t, s.deliver(t, "", ""), "it comes again and again, so somebody has sent it")
-	require.Equal(t, []string{"invalid-"}, b.column(t, `SELECT substr(message_id, 1, 8) FROM inbox_stored WHERE state = 'dead'`))
+
+	s.requireAcked(t, "", "it comes again and again, so somebody has sent it")
+	deadIDs := b.column(t, `SELECT substr(message_id, 1, 8) FROM inbox_stored WHERE state = 'dead'`)
+	require.Equal(t, []string{"invalid-"}, deadIDs)
 	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_messages`))
 
 	var phantom message.Message
 	phantom.SetContext(t.Context())
-	_, err := b.once(nothing(effect))(&phantom)
+	_, err := b.withInbox(withoutOutput(writeEffect))(&phantom)
 	require.ErrorIs(t, err, inbox.ErrPhantom)
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.dead": 1})
 }
 
 func TestA17_DisabledHandlesEveryDelivery(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 	runs := 0
+	handler := middleware.Inbox(inboxstore.Disabled{}, b.cfg)(withoutOutput(func(*message.Message) error {
+		runs++
+		return nil
+	}))
 
-	handler := middleware.Inbox(inboxstore.Disabled{}, b.cfg)(nothing(func(*message.Message) error { runs++; return nil }))
 	for range 3 {
 		require.NoError(t, call(t, handler, "m"))
 	}
@@ -295,9 +346,9 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 
 	var fixed atomic.Bool
 	runs := 0
-	s := start(t, func(msg *message.Message) error {
+	s := startRouter(t, func(msg *message.Message) error {
 		runs++
-		if err := effect(msg); err != nil {
+		if err := writeEffect(msg); err != nil {
 			return err
 		}
 		if !fixed.Load() {
@@ -309,7 +360,7 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 		c.DeadLetterPublisher = dead
 	})...)
 
-	require.True(t, s.deliver(t, "m", ""), "the dead-letter topic has it")
+	s.requireAcked(t, "m", "the dead-letter topic has it")
 	letter := testutil.Receive(t, "the dead letter", letters)
 	letter.Ack()
 	require.Equal(t, "m", letter.UUID)
@@ -319,24 +370,25 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 	b.requireEffects(t)
 
 	fixed.Store(true)
-	require.True(t, s.deliver(t, letter.UUID, ""))
-	require.True(t, s.deliver(t, letter.UUID, ""))
+	s.requireAcked(t, letter.UUID)
+	s.requireAcked(t, letter.UUID)
 	require.Equal(t, 4, runs)
 	b.requireEffects(t, "m")
 }
 
-// discard is a no-op store.
-type discard struct{}
+// noOpStore is a no-op store.
+type noOpStore struct{}
 
-func (discard) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) { return inbox.Fresh, nil }
-func (discard) Complete(context.Context, inbox.Key) error                  { return nil }
-func (discard) Abandon(context.Context, inbox.Key) (bool, error)           { return true, nil }
+func (noOpStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) { return inbox.Fresh, nil }
+func (noOpStore) Complete(context.Context, inbox.Key) error                  { return nil }
+func (noOpStore) Abandon(context.Context, inbox.Key) (bool, error)           { return true, nil }
 
 // B8: collecting the details that are logged for duplicates costs a new message only one allocation.
 func TestB8_FreshMessageAllocatesLittle(t *testing.T) {
-	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
-	handler := middleware.Inbox(discard{}, cfg)(func(*message.Message) ([]*message.Message, error) { return nil, nil })
+	handler := middleware.Inbox(noOpStore{}, fixedConsumer)(returning(nil))
 	msg := message.NewMessage("m", nil)
+
 	allocations := testing.AllocsPerRun(1000, func() { _, _ = handler(msg) })
+
 	require.LessOrEqual(t, allocations, 5.0)
 }

@@ -28,9 +28,11 @@ func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 
 		closing := make(chan struct{})
 		runs := 0
-		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
-		handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Closing: closing})(middleware.Inbox(store, cfg)(
-			nothing(func(*message.Message) error { runs++; return nil })))
+		handler := middleware.Inbox(store, fixedConsumer)(withoutOutput(func(*message.Message) error {
+			runs++
+			return nil
+		}))
+		handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Closing: closing})(handler)
 
 		start := time.Now()
 		require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInFlight)
@@ -47,25 +49,24 @@ func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 func TestA6_DeliveryIsHeldForTheLockWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
-		store := patient{inboxstore.NewMemory(work), 100 * time.Millisecond}
+		store := lockWaitStore{Memory: inboxstore.NewMemory(work), wait: 100 * time.Millisecond}
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			_, _, err := store.TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m"}, time.Minute)
 			return err
 		}))
 
-		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
-		handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(store, cfg)(
-			nothing(func(*message.Message) error { return nil })))
+		handler := middleware.Inbox(store, fixedConsumer)(returning(nil))
+		handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(handler)
 		start := time.Now()
 		require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInFlight)
 		require.Equal(t, store.wait, time.Since(start))
 	})
 }
 
-// patient is a store with a custom lock timeout.
-type patient struct {
+// lockWaitStore is a store with a custom lock timeout.
+type lockWaitStore struct {
 	*inboxstore.Memory
 	wait time.Duration
 }
 
-func (p patient) LockWait() time.Duration { return p.wait }
+func (p lockWaitStore) LockWait() time.Duration { return p.wait }

@@ -33,8 +33,8 @@ func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 		b.join(tx, &abandoned)
 
 		fail := true
-		handler := b.once(nothing(func(msg *message.Message) error {
-			require.NoError(t, effect(msg))
+		handler := b.withInbox(withoutOutput(func(msg *message.Message) error {
+			require.NoError(t, writeEffect(msg))
 			if fail {
 				return errPlanned
 			}
@@ -49,7 +49,11 @@ func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 
 		require.NoError(t, tx.Commit())
 		b.requireEffects(t, "m1")
-		b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.failed": 1, "watermill_inbox.handled": 1, "watermill_inbox.skipped": 1})
+		b.requireCounts(t, "consumer", map[string]int64{
+			"watermill_inbox.failed":  1,
+			"watermill_inbox.handled": 1,
+			"watermill_inbox.skipped": 1,
+		})
 	})
 }
 
@@ -60,9 +64,10 @@ func TestA16_DeadJoinedTransactionIsAbandoned(t *testing.T) {
 	tx, err := b.db.Begin()
 	require.NoError(t, err)
 	require.NoError(t, tx.Rollback())
+
 	abandoned := 0
 	b.join(tx, &abandoned)
-	handler := b.once(nothing(func(*message.Message) error { t.Error("ran"); return nil }))
+	handler := b.withInbox(withoutOutput(mustNotRun(t)))
 
 	err = call(t, handler, "m1")
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
@@ -80,8 +85,10 @@ func TestA16_DeadJoinedTransactionWithoutAbandonIsNacked(t *testing.T) {
 	tx, err := b.db.Begin()
 	require.NoError(t, err)
 	require.NoError(t, tx.Rollback())
+
 	b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }
-	handler := middleware.Abandoned(b.once(nothing(func(*message.Message) error { return nil })))
+	handler := middleware.Abandoned(b.withInbox(returning(nil)))
+
 	require.ErrorIs(t, call(t, handler, "m1"), inbox.ErrInterrupted)
 }
 
@@ -89,21 +96,31 @@ func TestA16_DeadJoinedTransactionWithoutAbandonIsNacked(t *testing.T) {
 // configuration error, which does not count against the message.
 func TestA16_JoinerThatFindsNothingOrTheWrongThing(t *testing.T) {
 	b := newBench(t)
-	b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
-	require.NoError(t, call(t, b.once(nothing(effect)), "m1"))
-	b.requireEffects(t, "m1")
-	b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: 42}, true }
-	err := call(t, b.once(nothing(effect)), "m2")
-	require.ErrorIs(t, err, uow.ErrWrongType)
-	require.True(t, inbox.Transient(err))
+
+	t.Run("no transaction", func(t *testing.T) {
+		b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
+
+		require.NoError(t, call(t, b.withInbox(withoutOutput(writeEffect)), "m1"))
+
+		b.requireEffects(t, "m1")
+	})
+
+	t.Run("the wrong type", func(t *testing.T) {
+		b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: 42}, true }
+
+		err := call(t, b.withInbox(withoutOutput(writeEffect)), "m2")
+
+		require.ErrorIs(t, err, uow.ErrWrongType)
+		require.True(t, inbox.Transient(err))
+	})
 }
 
 // A16: joined work is canceled 1s or 10% before the delivery's deadline, whichever margin is larger. Work that
 // continues is stopped halfway through that margin.
 func TestA16_DeadlineMargin(t *testing.T) {
 	for _, test := range []struct{ deadline, work, late time.Duration }{
-		{5 * time.Second, 4 * time.Second, 4500 * time.Millisecond},
-		{30 * time.Second, 27 * time.Second, 28500 * time.Millisecond},
+		{deadline: 5 * time.Second, work: 4 * time.Second, late: 4500 * time.Millisecond},
+		{deadline: 30 * time.Second, work: 27 * time.Second, late: 28500 * time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
@@ -120,6 +137,7 @@ func TestA16_DeadlineMargin(t *testing.T) {
 		})
 	}
 
+	// Without a deadline, there is no margin.
 	work, end, late := uow.BeforeDeadline(t.Context())
 	defer end()
 
@@ -133,7 +151,9 @@ func TestA16_DeadlineMargin(t *testing.T) {
 // it.
 func TestA16_DeadlineEndsTheHandler(t *testing.T) {
 	for name, test := range map[string]struct{ heeds, interrupts bool }{
-		"heeds": {heeds: true}, "ignores": {}, "ignores, by a driver for one goroutine": {interrupts: true},
+		"heeds":                                  {heeds: true},
+		"ignores":                                {},
+		"ignores, by a driver for one goroutine": {interrupts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
@@ -145,13 +165,17 @@ func TestA16_DeadlineEndsTheHandler(t *testing.T) {
 				b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) {
 					end := func() error { close(ended); return tx.Rollback() }
 					if test.interrupts {
-						return uow.Joined{Tx: tx, Abandon: func() error { t.Error("rolled back while it is used"); return nil }, Interrupt: end}, true
+						forbidden := func() error {
+							t.Error("rolled back while it is used")
+							return nil
+						}
+						return uow.Joined{Tx: tx, Abandon: forbidden, Interrupt: end}, true
 					}
 					return uow.Joined{Tx: tx, Abandon: end}, true
 				}
 
-				handler := b.once(nothing(func(msg *message.Message) error {
-					require.NoError(t, effect(msg))
+				handler := b.withInbox(withoutOutput(func(msg *message.Message) error {
+					require.NoError(t, writeEffect(msg))
 					if test.heeds {
 						<-msg.Context().Done()
 					} else {

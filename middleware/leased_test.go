@@ -22,16 +22,26 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// leased wraps handler in the Leased middleware, with a lease duration of d.
-func (b *bench) leased(d time.Duration, outbox middleware.Collector, handler message.HandlerFunc) message.HandlerFunc {
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+// withLease wraps handler in the Leased middleware, with the bench's lease and outbox.
+func (b *bench) withLease(handler message.HandlerFunc) message.HandlerFunc {
+	b.cfg.Consumer = consumerNamed("consumer")
 	return middleware.Leased(b.work, b.store, middleware.LeasedConfig{
-		Lease: func(*message.Message) time.Duration { return d },
-		Inbox: b.cfg, UnitOfWork: b.uowCfg, Outbox: outbox,
+		Lease:      func(*message.Message) time.Duration { return b.lease },
+		Inbox:      b.cfg,
+		UnitOfWork: b.uowCfg,
+		Outbox:     b.outbox,
 	})(handler)
 }
 
-// requireRows checks the inbox rows, each formatted as "ID state".
+// useOutbox creates an outbox for the output of leased handlers.
+func (b *bench) useOutbox() *outboxstore.Store {
+	outbox := outboxstore.New(b.work)
+	b.outbox = outbox
+	return outbox
+}
+
+// requireRows checks the inbox rows, each formatted as "ID state". The states are a (accepted), l (leased) and
+// p (processed).
 func (b *bench) requireRows(t *testing.T, rows ...string) {
 	t.Helper()
 	require.Equal(t, rows, b.column(t, `SELECT message_id || ' ' || state FROM inbox_messages ORDER BY message_id`))
@@ -44,7 +54,7 @@ func TestA15_HandlerRunsWithoutATransaction(t *testing.T) {
 	b.db.SetMaxOpenConns(1) // the handler must not hold a connection
 
 	runs := 0
-	handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+	handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 		runs++
 		_, err := uow.Tx[*sql.Tx](msg.Context())
 		require.ErrorIs(t, err, uow.ErrNoTransaction)
@@ -55,6 +65,7 @@ func TestA15_HandlerRunsWithoutATransaction(t *testing.T) {
 
 	require.NoError(t, call(t, handler, "m1"))
 	require.NoError(t, call(t, handler, "m1"))
+
 	require.Equal(t, 1, runs)
 	b.requireRows(t, "m1 p")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.skipped": 1})
@@ -65,21 +76,25 @@ func TestA15_FailureFreesTheMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		ctx, cancel := context.WithCancel(t.Context())
+
 		for _, test := range []struct {
 			name string
 			fail func() error
 		}{
-			{"error", func() error { return errPlanned }},
-			{"panic", func() error { panic(errPlanned) }},
-			{"context", func() error { cancel(); return nil }},
+			{name: "error", fail: func() error { return errPlanned }},
+			{name: "panic", fail: func() error { panic(errPlanned) }},
+			{name: "context", fail: func() error { cancel(); return nil }},
 		} {
-			handler := middleware.Recover(b.leased(time.Minute, nil, nothing(func(*message.Message) error { return test.fail() })))
+			handler := middleware.Recover(b.withLease(withoutOutput(func(*message.Message) error {
+				return test.fail()
+			})))
+
 			_, err := handler(message.NewMessageWithContext(ctx, "m1", []byte("{}")))
 			require.Error(t, err, test.name)
 			b.requireRows(t)
 		}
 
-		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(*message.Message) error { return nil })), "m1"))
+		require.NoError(t, call(t, b.withLease(returning(nil)), "m1"))
 		b.requireRows(t, "m1 p")
 	})
 }
@@ -97,8 +112,9 @@ func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
 
 		runs := 0
 		handler := middleware.Leased(work, store, middleware.LeasedConfig{
-			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }},
-		})(nothing(func(*message.Message) error { runs++; return nil }))
+			Inbox: fixedConsumer,
+		})(withoutOutput(func(*message.Message) error { runs++; return nil }))
+
 		for _, held := range []time.Duration{5 * time.Second, 2 * time.Second} {
 			start := time.Now()
 			err := call(t, handler, "m1")
@@ -106,8 +122,8 @@ func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
 			require.True(t, inbox.Transient(err))
 			require.Equal(t, held, time.Since(start))
 		}
-
 		require.Zero(t, runs)
+
 		time.Sleep(time.Microsecond)
 		require.NoError(t, call(t, handler, "m1"))
 		require.NoError(t, call(t, handler, "m1"))
@@ -119,9 +135,11 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock stops during database calls; SQLite uses real time
 		b := newBench(t)
 		until := func() string { return b.column(t, `SELECT lease_until FROM inbox_messages`)[0] }
-		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+
+		handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 			for _, statement := range []string{ // a single failed renewal must not cancel the handler
-				`CREATE TRIGGER fail BEFORE UPDATE ON inbox_messages BEGIN SELECT RAISE(ABORT, 'planned'); END`, `DROP TRIGGER fail`,
+				`CREATE TRIGGER fail BEFORE UPDATE ON inbox_messages BEGIN SELECT RAISE(ABORT, 'planned'); END`,
+				`DROP TRIGGER fail`,
 			} {
 				_, err := b.db.Exec(statement)
 				require.NoError(t, err)
@@ -136,7 +154,9 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 			}
 
 			return msg.Context().Err()
-		})), "m1"))
+		}))
+
+		require.NoError(t, call(t, handler, "m1"))
 
 		b.requireRows(t, "m1 p")
 	})
@@ -149,10 +169,12 @@ func TestA15_StaleHolderIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 				b := newBench(t)
-				outbox := outboxstore.New(b.work)
-				handler := b.leased(time.Minute, outbox, func(msg *message.Message) ([]*message.Message, error) {
+				outbox := b.useOutbox()
+				handler := b.withLease(func(msg *message.Message) ([]*message.Message, error) {
 					out := message.NewMessageWithContext(msg.Context(), "out", nil)
 					require.NoError(t, outbox.Publisher().Publish("topic", out))
+
+					// Another delivery takes over.
 					_, err := b.db.Exec(`UPDATE inbox_messages SET receipt = 'of another'`)
 					require.NoError(t, err)
 					if notices {
@@ -178,24 +200,27 @@ func TestA15_StaleHolderIsRefused(t *testing.T) {
 func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		outbox := outboxstore.New(b.work)
+		outbox := b.useOutbox()
 
 		sent := func() []string {
 			return b.column(t, `SELECT topic || ' ' || message_id FROM outbox_messages ORDER BY seq`)
 		}
 		fail := true
 		var kept context.Context
-		handler := b.leased(time.Minute, outbox, func(msg *message.Message) ([]*message.Message, error) {
+		handler := b.withLease(func(msg *message.Message) ([]*message.Message, error) {
 			kept = msg.Context()
 			out := message.NewMessageWithContext(kept, "published", []byte("x"))
 			require.NoError(t, outbox.Publisher().Publish("events", out))
 
-			// Publish made a copy
+			// These changes must not reach the outbox, because Publish has made a copy.
 			out.UUID = "changed"
 			out.Payload[0] = 'y'
-			require.ErrorIs(t, outbox.Publisher().Publish("", message.NewMessageWithContext(kept, "m", nil)), outboxstore.ErrInvalid)
 
-			require.NoError(t, b.work.Do(kept, func(ctx context.Context) error { // a separate transaction, which commits independently
+			withoutTopic := outbox.Publisher().Publish("", message.NewMessageWithContext(kept, "m", nil))
+			require.ErrorIs(t, withoutTopic, outboxstore.ErrInvalid)
+
+			// A separate transaction commits independently.
+			require.NoError(t, b.work.Do(kept, func(ctx context.Context) error {
 				return outbox.Publisher().Publish("own", message.NewMessageWithContext(ctx, "own", nil))
 			}))
 			require.Equal(t, []string{"own own"}, sent())
@@ -208,19 +233,20 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 			return []*message.Message{msg}, nil
 		})
 
-		r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
+		r, err := message.NewRouter(message.RouterConfig{CloseTimeout: longWait}, nil)
 		require.NoError(t, err)
-		s := &source{out: make(chan *message.Message)}
+		s := newSource()
 		r.AddHandler("consumer", "topic", s, "answers", fake.Forbidden(t), handler)
 		testutil.Run(t, r)
 
-		require.False(t, s.deliver(t, "m1", "{}"))
+		require.False(t, s.deliver(t, message.NewMessage("m1", []byte("{}"))))
 		require.Equal(t, []string{"own own"}, sent())
 
 		fail = false
-		require.True(t, s.deliver(t, "m1", "{}"))
+		require.True(t, s.deliver(t, message.NewMessage("m1", []byte("{}"))))
 		require.Equal(t, []string{"own own", "events published", "answers returned"}, sent())
-		require.Equal(t, []string{"x"}, b.column(t, `SELECT CAST(payload AS TEXT) FROM outbox_messages WHERE topic = 'events'`))
+		payloads := b.column(t, `SELECT CAST(payload AS TEXT) FROM outbox_messages WHERE topic = 'events'`)
+		require.Equal(t, []string{"x"}, payloads)
 		b.requireRows(t, "m1 p")
 
 		err = outbox.Publisher().Publish("events", message.NewMessageWithContext(kept, "late", nil))
@@ -231,13 +257,17 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 // A15: an accepted message uses the inbox subscriber's lease, and is completed through that subscriber's claim.
 func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 	b := newBench(t)
-	outbox := outboxstore.New(b.work)
+	outbox := b.useOutbox()
 	_, err := b.store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "consumer", Envelope: outboxstore.Envelope{Topic: "topic", Message: message.NewMessage("m1", nil)},
 	})
 	require.NoError(t, err)
 
-	subscriber, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond, MinRetry: time.Millisecond, MaxRetry: time.Millisecond})
+	subscriber, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{
+		Poll:     5 * time.Millisecond,
+		MinRetry: time.Millisecond,
+		MaxRetry: time.Millisecond,
+	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, subscriber.Close()) }()
 
@@ -245,10 +275,12 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 	require.NoError(t, err)
 
 	runs := 0
-	handler := b.leased(time.Minute, outbox, nothing(func(msg *message.Message) error {
+	handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 		runs++
 		b.requireRows(t, "m1 a")
-		require.NoError(t, outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "out", nil)))
+
+		out := message.NewMessageWithContext(msg.Context(), "out", nil)
+		require.NoError(t, outbox.Publisher().Publish("events", out))
 		if runs == 1 {
 			return errPlanned
 		}
@@ -275,18 +307,19 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 // once, its message is enqueued once, and the delivery is acked.
 func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 	b := newBench(t)
-	answers := &unknown{Beginner: uow.SQL(b.db), left: 1}
-	b.on(answers)
+	answers := &uncertainCommits{Beginner: uow.SQL(b.db), left: 1}
+	b.useDriver(answers)
 
-	outbox := outboxstore.New(b.work)
+	outbox := b.useOutbox()
 	runs := 0
-	handler := b.leased(time.Minute, outbox, nothing(func(msg *message.Message) error {
+	handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 		runs++
 		answers.left = 1
 		return outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "out", nil))
 	}))
 
 	require.NoError(t, call(t, handler, "m1"))
+
 	require.Equal(t, 1, runs)
 	require.Zero(t, answers.left)
 	b.requireRows(t, "m1 p")
@@ -297,13 +330,11 @@ func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 // A11, A15: a message without a valid ID is neither leased nor handled.
 func TestA11_LeasedModeTakesNoUnusableKey(t *testing.T) {
 	b := newBench(t)
-	handler := b.leased(time.Minute, nil, nothing(func(*message.Message) error {
-		t.Error("it was handled")
-		return nil
-	}))
+	handler := b.withLease(withoutOutput(mustNotRun(t)))
 
 	for want, msg := range map[error]*message.Message{
-		inbox.ErrPhantom: message.NewMessage("", nil), inbox.ErrNoMessageID: message.NewMessage("", []byte("{}")),
+		inbox.ErrPhantom:          message.NewMessage("", nil),
+		inbox.ErrNoMessageID:      message.NewMessage("", []byte("{}")),
 		inbox.ErrInvalidMessageID: message.NewMessage("a\x00", nil),
 	} {
 		_, err := handler(msg)
@@ -317,7 +348,9 @@ func TestA11_LeasedModeTakesNoUnusableKey(t *testing.T) {
 func TestA10_LeasedOutputNeedsATopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		handler := b.leased(time.Minute, outboxstore.New(b.work), message.PassthroughHandler)
+		b.useOutbox()
+		handler := b.withLease(message.PassthroughHandler)
+
 		require.ErrorIs(t, call(t, handler, "m"), middleware.ErrNoPublishTopic)
 		b.requireRows(t)
 	})
@@ -328,7 +361,7 @@ func TestA10_LeasedOutputNeedsATopic(t *testing.T) {
 func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 		b := newBench(t)
-		handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+		handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 			<-msg.Context().Done()
 			return nil
 		}))
@@ -349,31 +382,33 @@ func TestA15_HandlerThatBlocksItsRenewalsFinishes(t *testing.T) {
 		b := newBench(t)
 		b.db.SetMaxOpenConns(1)
 
-		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+		handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 			conn, err := b.db.Conn(t.Context())
 			time.AfterFunc(3*time.Minute, func() { _ = conn.Close() })
 			time.Sleep(100 * time.Second) // returns during a renewal, while the pool is still full
 			return err
-		})), "m1"))
+		}))
+
+		require.NoError(t, call(t, handler, "m1"))
 
 		b.requireRows(t, "m1 p")
 	})
 }
 
-// unreachable is a database that fails all calls with the result of fail, once that is set.
-type unreachable struct {
+// unreachableDatabase is a database that fails all calls with the result of fail, once that is set.
+type unreachableDatabase struct {
 	uow.Beginner
 	fail atomic.Pointer[func(context.Context) error]
 }
 
-func (u *unreachable) Ping(ctx context.Context) error {
+func (u *unreachableDatabase) Ping(ctx context.Context) error {
 	if fail := u.fail.Load(); fail != nil {
 		return (*fail)(ctx)
 	}
 	return nil
 }
 
-func (u *unreachable) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+func (u *unreachableDatabase) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	if err := u.Ping(ctx); err != nil {
 		return nil, err
 	}
@@ -385,25 +420,31 @@ func TestA15_A19_OutageCancelsALeasedHandler(t *testing.T) {
 		fail     func(context.Context) error
 		attempts []string
 	}{
-		"rejected connections": {func(context.Context) error { return driver.ErrBadConn }, nil},
+		"rejected connections": {fail: func(context.Context) error { return driver.ErrBadConn }},
 		// This looks like a full pooler, because the database responds as soon as the handler has returned.
-		"no response": {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, []string{"1"}},
+		"no response": {
+			fail:     func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+			attempts: []string{"1"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(t)
-				database := &unreachable{Beginner: uow.SQL(b.db)}
-				b.on(database)
+				database := &unreachableDatabase{Beginner: uow.SQL(b.db)}
+				b.useDriver(database)
 
-				handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+				handler := b.withLease(withoutOutput(func(msg *message.Message) error {
 					database.fail.Store(&outage.fail)
 					defer database.fail.Store(nil)
 					<-msg.Context().Done()
 					return nil
 				}))
 
-				policy := func(*message.Message) middleware.RetryPolicy { return middleware.RetryPolicy{Hold: time.Second} }
-				handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg, Retry: policy})(handler)
+				policy := func(*message.Message) middleware.RetryPolicy {
+					return middleware.RetryPolicy{Hold: time.Second}
+				}
+				cfg := middleware.AttemptsConfig{InboxConfig: b.cfg, Retry: policy}
+				handler = middleware.Attempts(b.store, cfg)(handler)
 				for range 3 {
 					require.ErrorIs(t, call(t, handler, "m1"), inbox.ErrLeaseLost)
 					time.Sleep(time.Minute) // outlasts any backoff
@@ -420,13 +461,14 @@ func TestA15_SuccessWaitsForThePoolBeyondAMiddlewaresTimeout(t *testing.T) {
 		b := newBench(t)
 		b.db.SetMaxOpenConns(1)
 
-		handler := b.leased(time.Minute, nil, nothing(func(*message.Message) error {
+		handler := b.withLease(withoutOutput(func(*message.Message) error {
 			conn, err := b.db.Conn(t.Context())
 			time.AfterFunc(10*time.Second, func() { _ = conn.Close() })
 			return err
 		}))
 
-		handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(wm.Timeout(time.Second)(handler))
+		handler = wm.Timeout(time.Second)(handler)
+		handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(handler)
 		require.NoError(t, call(t, handler, "m1"))
 		b.requireRows(t, "m1 p")
 	})

@@ -30,9 +30,9 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/ThreeDotsLabs/watermill/message/router/middleware.(*mapExpiringKeyRepository).cleanOutLoop"))
 }
 
-// wait is the timeout for expected events. Like SQLite's busy timeout, it is long because a loaded machine can
+// longWait is the timeout for expected events. Like SQLite's busy timeout, it is long because a loaded machine can
 // stall for seconds.
-const wait = time.Minute
+const longWait = time.Minute
 
 var errPlanned = errors.New("planned failure")
 
@@ -47,6 +47,10 @@ type bench struct {
 	reader *sdkmetric.ManualReader
 	cfg    middleware.InboxConfig
 	uowCfg middleware.UnitOfWorkConfig
+
+	// Settings of withLease.
+	lease  time.Duration
+	outbox middleware.Collector // optional
 }
 
 // benchTemplate has the library's tables, and a table for the handlers' writes.
@@ -69,24 +73,28 @@ func newBench(t testing.TB) *bench {
 		require.NoError(t, db.Close())
 	})
 
-	b := &bench{db: db, log: testlog.New(), reader: sdkmetric.NewManualReader()}
-	b.on(uow.SQL(db))
-	b.cfg = middleware.InboxConfig{Logger: b.log, MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(b.reader))}
+	b := &bench{db: db, log: testlog.New(), reader: sdkmetric.NewManualReader(), lease: time.Minute}
+	b.useDriver(uow.SQL(db))
+	b.cfg = middleware.InboxConfig{
+		Logger:        b.log,
+		MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(b.reader)),
+	}
 	b.uowCfg = middleware.UnitOfWorkConfig{Logger: b.log, WaitInitial: time.Millisecond, WaitMax: 2 * time.Millisecond}
 
 	return b
 }
 
-// on rebuilds the unit of work and the store on beginner.
-func (b *bench) on(beginner uow.Beginner) {
+// useDriver rebuilds the unit of work and the store on beginner.
+func (b *bench) useDriver(beginner uow.Beginner) {
 	b.work = uow.New(beginner, dialect.SQLite)
 	b.store = inboxstore.New(b.work)
 }
 
-// once wraps handler in UnitOfWork and Inbox. It sets a default consumer name, because there is no router to supply it.
-func (b *bench) once(handler message.HandlerFunc) message.HandlerFunc {
+// withInbox wraps handler in UnitOfWork and Inbox. It sets a default consumer name, because there is no router to
+// supply it.
+func (b *bench) withInbox(handler message.HandlerFunc) message.HandlerFunc {
 	if b.cfg.Consumer == nil {
-		b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+		b.cfg.Consumer = consumerNamed("consumer")
 	}
 	return middleware.UnitOfWork(b.work, b.uowCfg)(middleware.Inbox(b.store, b.cfg)(handler))
 }
@@ -94,7 +102,10 @@ func (b *bench) once(handler message.HandlerFunc) message.HandlerFunc {
 // fullChain returns a middleware.Chain that uses the bench's database, logger and metrics.
 func (b *bench) fullChain(t *testing.T, change ...func(*middleware.ChainConfig)) []message.HandlerMiddleware {
 	cfg := middleware.ChainConfig{
-		InboxConfig: b.cfg, Inbox: b.store, Transaction: b.uowCfg, Retry: middleware.RetryConfig{Interval: time.Millisecond},
+		InboxConfig: b.cfg,
+		Inbox:       b.store,
+		Transaction: b.uowCfg,
+		Retry:       middleware.RetryConfig{Interval: time.Millisecond},
 	}
 	for _, c := range change {
 		c(&cfg)
@@ -105,8 +116,8 @@ func (b *bench) fullChain(t *testing.T, change ...func(*middleware.ChainConfig))
 	return chain
 }
 
-// effect inserts the message's ID into the effects table, in the message's transaction.
-func effect(msg *message.Message) error {
+// writeEffect inserts the message's ID into the effects table, in the message's transaction.
+func writeEffect(msg *message.Message) error {
 	tx, err := uow.Tx[*sql.Tx](msg.Context())
 	if err != nil {
 		return err
@@ -123,6 +134,7 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 	require.ElementsMatch(t, names, rows, "inbox rows")
 }
 
+// column returns the values of a query that selects one column.
 func (b *bench) column(t *testing.T, query string) (column []string) {
 	t.Helper()
 
@@ -168,6 +180,8 @@ type source struct {
 	once sync.Once
 }
 
+func newSource() *source { return &source{out: make(chan *message.Message)} }
+
 func (s *source) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	// A closing router either calls Close or only cancels ctx, whichever its select picks.
 	context.AfterFunc(ctx, func() { _ = s.Close() })
@@ -179,12 +193,13 @@ func (s *source) Close() error {
 	return nil
 }
 
-// start runs a plain router with one handler, named "consumer", behind the middlewares given,
+// startRouter runs a plain router with one handler, named "consumer", behind the middlewares given,
 // outermost first.
-func start(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.HandlerMiddleware) *source {
-	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
+func startRouter(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.HandlerMiddleware) *source {
+	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: longWait}, nil)
 	require.NoError(t, err)
-	s := &source{out: make(chan *message.Message)}
+
+	s := newSource()
 	r.AddMiddleware(chain...)
 	r.AddNoPublisherHandler("consumer", "topic", s, handler)
 	testutil.Run(t, r)
@@ -193,10 +208,9 @@ func start(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.
 }
 
 // deliver sends a message to the router and reports whether it was acked.
-func (s *source) deliver(t *testing.T, id string, payload string) (acked bool) {
+func (s *source) deliver(t *testing.T, msg *message.Message) (acked bool) {
 	t.Helper()
 
-	msg := message.NewMessage(id, []byte(payload))
 	s.out <- msg
 
 	select {
@@ -204,10 +218,22 @@ func (s *source) deliver(t *testing.T, id string, payload string) (acked bool) {
 		return true
 	case <-msg.Nacked():
 		return false
-	case <-time.After(wait):
-		require.FailNow(t, "neither acked nor nacked")
+	case <-time.After(longWait):
+		t.Fatalf("waited %s for the ack or nack of message %q", longWait, msg.UUID)
 		return false
 	}
+}
+
+// requireAcked delivers a message with an empty payload, and expects its ack.
+func (s *source) requireAcked(t *testing.T, id string, msgAndArgs ...any) {
+	t.Helper()
+	require.True(t, s.deliver(t, message.NewMessage(id, []byte{})), msgAndArgs...)
+}
+
+// requireNacked delivers a message with an empty payload, and expects its nack.
+func (s *source) requireNacked(t *testing.T, id string, msgAndArgs ...any) {
+	t.Helper()
+	require.False(t, s.deliver(t, message.NewMessage(id, []byte{})), msgAndArgs...)
 }
 
 // call passes a message directly to handler, without a router.
@@ -220,9 +246,30 @@ func call(t *testing.T, handler message.HandlerFunc, id string) error {
 	return err
 }
 
-func nothing(handler message.NoPublishHandlerFunc) message.HandlerFunc {
+// withoutOutput adapts a handler that returns no messages.
+func withoutOutput(handler message.NoPublishHandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) { return nil, handler(msg) }
 }
+
+// returning returns a handler that only returns err, which may be nil.
+func returning(err error) message.HandlerFunc {
+	return func(*message.Message) ([]*message.Message, error) { return nil, err }
+}
+
+// mustNotRun returns a handler that fails the test.
+func mustNotRun(t *testing.T) message.NoPublishHandlerFunc {
+	return func(msg *message.Message) error {
+		t.Errorf("the handler ran for message %q", msg.UUID)
+		return nil
+	}
+}
+
+// consumerNamed returns a Consumer function for handlers that run without a router.
+func consumerNamed(name string) func(*message.Message) string {
+	return func(*message.Message) string { return name }
+}
+
+var fixedConsumer = middleware.InboxConfig{Consumer: consumerNamed("consumer")}
 
 // closeAtCleanup waits for the subscriber to release its connections. Watermill's Router.Close does not wait for that.
 func closeAtCleanup(t *testing.T, subscriber message.Subscriber) {

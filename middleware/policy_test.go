@@ -8,7 +8,6 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
@@ -21,15 +20,15 @@ func TestA12_PolicyByError(t *testing.T) {
 		err         error
 		retry, dead bool
 	}{
-		{errPlanned, true, true},
-		{context.DeadlineExceeded, true, true},
-		{inbox.ErrNoMessageID, true, true}, // returned by the handler for an outgoing message
-		{inbox.ErrInFlight, false, false},
-		{inbox.ErrInterrupted, false, false},
-		{inbox.ErrStore, false, false},
-		{inbox.ErrPhantom, false, false},
+		{err: errPlanned, retry: true, dead: true},
+		{err: context.DeadlineExceeded, retry: true, dead: true},
+		{err: inbox.ErrNoMessageID, retry: true, dead: true}, // returned by the handler for an outgoing message
+		{err: inbox.ErrInFlight, retry: false, dead: false},
+		{err: inbox.ErrInterrupted, retry: false, dead: false},
+		{err: inbox.ErrStore, retry: false, dead: false},
+		{err: inbox.ErrPhantom, retry: false, dead: false},
 		// An interruption takes precedence over other errors, so the message is redelivered.
-		{errors.Join(inbox.ErrInterrupted, inbox.ErrNoMessageID), false, false},
+		{err: errors.Join(inbox.ErrInterrupted, inbox.ErrNoMessageID), retry: false, dead: false},
 	} {
 		err := fmt.Errorf("somewhere: %w", test.err)
 		require.Equal(t, test.retry, middleware.ShouldRetry(wm.RetryParams{Err: err}), "retry %v", err)
@@ -38,12 +37,19 @@ func TestA12_PolicyByError(t *testing.T) {
 }
 
 func TestD6_ShortErrorsFitIntoAHeader(t *testing.T) {
-	long := fmt.Errorf("%s\x00\xff %w", strings.Repeat("\u20ac", 2000), errPlanned)
-	err := call(t, middleware.ShortErrors(nothing(func(*message.Message) error { return long })), "m")
-	require.LessOrEqual(t, len(err.Error()), 1024+len("…"))
-	require.True(t, utf8.ValidString(err.Error()))
-	require.NotContains(t, err.Error(), "\x00")
-	require.ErrorIs(t, err, errPlanned)
-	require.NoError(t, call(t, middleware.ShortErrors(nothing(func(*message.Message) error { return nil })), "m"))
-	require.EqualError(t, call(t, middleware.ShortErrors(nothing(func(*message.Message) error { return errPlanned })), "m"), errPlanned.Error())
+	t.Run("a long error is shortened and cleaned", func(t *testing.T) {
+		long := fmt.Errorf("%s\x00\xff %w", strings.Repeat("\u20ac", 2000), errPlanned)
+
+		err := call(t, middleware.ShortErrors(returning(long)), "m")
+
+		require.LessOrEqual(t, len(err.Error()), 1024+len("…"))
+		require.True(t, utf8.ValidString(err.Error()))
+		require.NotContains(t, err.Error(), "\x00")
+		require.ErrorIs(t, err, errPlanned)
+	})
+
+	t.Run("other results are unchanged", func(t *testing.T) {
+		require.NoError(t, call(t, middleware.ShortErrors(returning(nil)), "m"))
+		require.EqualError(t, call(t, middleware.ShortErrors(returning(errPlanned)), "m"), errPlanned.Error())
+	})
 }

@@ -31,13 +31,14 @@ type boundedPool struct {
 	sent     int
 }
 
-func newBoundedPool(t *testing.T, size int) *boundedPool {
+func newPoolOfSize(t *testing.T, size int) *boundedPool {
 	db, err := sql.Open("sqlite", ":memory:")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	db.SetMaxOpenConns(size)
+
 	p := &boundedPool{db: db, beginner: func() uow.Beginner { return uow.SQL(db) }, log: testlog.New()}
-	p.cfg = middleware.UnitOfWorkConfig{Logger: p.log, Consumer: func(*message.Message) string { return "billing" }}
+	p.cfg = middleware.UnitOfWorkConfig{Logger: p.log, Consumer: consumerNamed("billing")}
 	return p
 }
 
@@ -48,7 +49,8 @@ func (p *boundedPool) handler(t *testing.T, kind string, fn func(context.Context
 	work := uow.New(p.beginner(), dialect.SQLite)
 	store := inboxstore.NewMemory(work)
 	identity := middleware.InboxConfig{Consumer: p.cfg.Consumer, Logger: p.log}
-	next := nothing(func(msg *message.Message) error { return fn(msg.Context()) })
+	next := withoutOutput(func(msg *message.Message) error { return fn(msg.Context()) })
+
 	switch kind {
 	case "chain":
 		chain, err := middleware.Chain(middleware.ChainConfig{InboxConfig: identity, Inbox: store, Transaction: p.cfg})
@@ -60,16 +62,17 @@ func (p *boundedPool) handler(t *testing.T, kind string, fn func(context.Context
 		return middleware.Leased(work, store, middleware.LeasedConfig{Inbox: identity, UnitOfWork: p.cfg})(next)
 	case "batch":
 		cfg := middleware.BatchConfig{Wait: time.Millisecond, Inbox: identity, UnitOfWork: p.cfg}
-		return middleware.Batch(work, store, cfg, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
+		runLast := func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 			return nil, fn(batch[len(batch)-1].Context())
-		})
+		}
+		return middleware.Batch(work, store, cfg, runLast)
 	}
 
 	return middleware.UnitOfWork(work, p.cfg)(next)
 }
 
-// send delivers n messages concurrently, and returns a channel with their results.
-func (p *boundedPool) send(ctx context.Context, handler message.HandlerFunc, n int) <-chan error {
+// sendMessages delivers n messages concurrently, and returns a channel with their results.
+func (p *boundedPool) sendMessages(ctx context.Context, n int, handler message.HandlerFunc) <-chan error {
 	results := make(chan error, n)
 	for range n {
 		p.sent++
@@ -90,6 +93,7 @@ func (p *boundedPool) query(ctx context.Context) error {
 	return err
 }
 
+// requireResults expects want, which may be nil, from every delivery of a call of sendMessages.
 func requireResults(t *testing.T, results <-chan error, want error) {
 	t.Helper()
 
@@ -113,10 +117,11 @@ func forEachKind(t *testing.T, test func(t *testing.T, kind string)) {
 
 func TestA24_HandlersThatQueryThePoolClearABacklog(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind string) {
-		p := newBoundedPool(t, 3)
+		p := newPoolOfSize(t, 3)
+
 		var all []<-chan error
 		for range 5 {
-			all = append(all, p.send(t.Context(), p.handler(t, kind, p.query), 20))
+			all = append(all, p.sendMessages(t.Context(), 20, p.handler(t, kind, p.query)))
 		}
 
 		for _, results := range all {
@@ -129,15 +134,17 @@ func TestA24_HandlersThatQueryThePoolClearABacklog(t *testing.T) {
 
 func TestA24_WaitEndsAtCancellation(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind string) {
-		p := newBoundedPool(t, 2)
-		p.send(t.Context(), p.handler(t, "separate", untilCanceled), 1)
+		p := newPoolOfSize(t, 2)
+		p.sendMessages(t.Context(), 1, p.handler(t, "separate", untilCanceled))
 		synctest.Wait()
+
 		h := p.handler(t, kind, func(context.Context) error { panic("the handler has no slot") })
 		ctx, cancel := context.WithCancel(t.Context())
 		later, cancelLater := context.WithCancel(t.Context())
-		kept := p.send(later, h, 5)
-		canceled := p.send(ctx, h, 5)
+		kept := p.sendMessages(later, 5, h)
+		canceled := p.sendMessages(ctx, 5, h)
 		time.Sleep(time.Second / 2)
+
 		cancel()
 
 		if kind != "batch" { // the rest of a failed batch is handled one message at a time
@@ -145,6 +152,7 @@ func TestA24_WaitEndsAtCancellation(t *testing.T) {
 		}
 
 		require.Empty(t, kept)
+
 		cancelLater()
 		requireResults(t, kept, inbox.ErrInterrupted)
 		require.False(t, p.log.Has("error"), p.log)
@@ -153,28 +161,31 @@ func TestA24_WaitEndsAtCancellation(t *testing.T) {
 
 func TestA24_HandlerWaitsForAnotherWithItsContext(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind string) {
-		p := newBoundedPool(t, 2)
+		p := newPoolOfSize(t, 2)
 		inner := p.handler(t, kind, noWork)
 		id := atomic.Int64{}
-		requireResults(t, p.send(t.Context(), p.handler(t, kind, func(ctx context.Context) error {
+		outer := p.handler(t, kind, func(ctx context.Context) error {
 			_, err := inner(message.NewMessageWithContext(uow.Detach(ctx), fmt.Sprint(id.Add(1)), nil))
 			return err
-		}), 10), nil)
+		})
+
+		requireResults(t, p.sendMessages(t.Context(), 10, outer), nil)
 	})
 }
 
 func TestA24_AfterCommitHoldsNoSlot(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind string) {
-		p := newBoundedPool(t, 1)
+		p := newPoolOfSize(t, 1)
 		inner := p.handler(t, "separate", noWork)
 		results := make(chan error, 1)
-		requireResults(t, p.send(t.Context(), p.handler(t, kind, func(ctx context.Context) error {
+		outer := p.handler(t, kind, func(ctx context.Context) error {
 			return uow.AfterCommit(ctx, func() {
 				_, err := inner(message.NewMessage("inner", nil))
 				results <- err
 			})
-		}), 1), nil)
+		})
 
+		requireResults(t, p.sendMessages(t.Context(), 1, outer), nil)
 		requireResults(t, results, nil)
 	})
 }
@@ -186,17 +197,21 @@ func (serializationFailure) SQLState() string { return "40001" }
 
 func TestA24_BackoffHoldsNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newBoundedPool(t, 2)
+		p := newPoolOfSize(t, 2)
 		tries := atomic.Int64{}
-		conflicts := middleware.UnitOfWork(uow.New(p.beginner(), dialect.Postgres), p.cfg)(nothing(func(*message.Message) error {
+		work := uow.New(p.beginner(), dialect.Postgres)
+		conflicts := middleware.UnitOfWork(work, p.cfg)(withoutOutput(func(*message.Message) error {
 			tries.Add(1)
 			return serializationFailure{}
 		}))
 
-		failed := p.send(t.Context(), conflicts, 1)
+		failed := p.sendMessages(t.Context(), 1, conflicts)
 		synctest.Wait()
-		requireResults(t, p.send(t.Context(), p.handler(t, "separate", noWork), 1), nil)
+
+		// Another message gets the only slot during the first backoff.
+		requireResults(t, p.sendMessages(t.Context(), 1, p.handler(t, "separate", noWork)), nil)
 		require.EqualValues(t, 1, tries.Load())
+
 		requireResults(t, failed, serializationFailure{})
 		require.EqualValues(t, 11, tries.Load())
 	})
@@ -204,10 +219,11 @@ func TestA24_BackoffHoldsNoSlot(t *testing.T) {
 
 func TestA24_LeasedHandlersNeedNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newBoundedPool(t, 2)
-		p.send(t.Context(), p.handler(t, "separate", untilCanceled), 1)
+		p := newPoolOfSize(t, 2)
+		p.sendMessages(t.Context(), 1, p.handler(t, "separate", untilCanceled))
 		synctest.Wait()
-		requireResults(t, p.send(t.Context(), p.handler(t, "leased", p.query), 5), nil)
+
+		requireResults(t, p.sendMessages(t.Context(), 5, p.handler(t, "leased", p.query)), nil)
 	})
 }
 
@@ -219,17 +235,58 @@ func TestA24_StallIsLogged(t *testing.T) {
 		level                 string
 		parts                 []string
 	}{
-		"pool of one":     {size: 1, messages: 1, level: "info", parts: []string{stalled, "pool_size=1", "pool_in_use=1", "uow.Tx", "SpareConnections"}},
-		"limit disabled":  {size: 3, spare: -1, messages: 5, level: "error", parts: []string{exhausted, "open_transactions=3", "waiting_transactions=2"}},
-		"joined":          {size: 1, joined: true, messages: 1, level: "info", parts: []string{stalled, "All connections are in use"}},
-		"custom Beginner": {size: 3, custom: true, messages: 5, level: "info", parts: []string{stalled, "no known limit", "uow.Tx"}},
-		"slow":            {size: 3, slow: true, messages: 1, level: "info", parts: []string{stalled, "free connections"}},
-		"slow, full pool": {size: 1, slow: true, messages: 5, level: "info", parts: []string{stalled, "All connections are in use"}},
-		"at the limit":    {size: 3, slow: true, messages: 5, level: "info", parts: []string{stalled, "SpareConnections to -1", "waiting_transactions=3"}},
+		"pool of one": {
+			size:     1,
+			messages: 1,
+			level:    "info",
+			parts:    []string{stalled, "pool_size=1", "pool_in_use=1", "uow.Tx", "SpareConnections"},
+		},
+		"limit disabled": {
+			size:     3,
+			spare:    -1,
+			messages: 5,
+			level:    "error",
+			parts:    []string{exhausted, "open_transactions=3", "waiting_transactions=2"},
+		},
+		"joined": {
+			size:     1,
+			joined:   true,
+			messages: 1,
+			level:    "info",
+			parts:    []string{stalled, "All connections are in use"},
+		},
+		"custom Beginner": {
+			size:     3,
+			custom:   true,
+			messages: 5,
+			level:    "info",
+			parts:    []string{stalled, "no known limit", "uow.Tx"},
+		},
+		"slow": {
+			size:     3,
+			slow:     true,
+			messages: 1,
+			level:    "info",
+			parts:    []string{stalled, "free connections"},
+		},
+		"slow, full pool": {
+			size:     1,
+			slow:     true,
+			messages: 5,
+			level:    "info",
+			parts:    []string{stalled, "All connections are in use"},
+		},
+		"at the limit": {
+			size:     3,
+			slow:     true,
+			messages: 5,
+			level:    "info",
+			parts:    []string{stalled, "SpareConnections to -1", "waiting_transactions=3"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := newBoundedPool(t, c.size)
+				p := newPoolOfSize(t, c.size)
 				p.cfg.SpareConnections = c.spare
 				kind := "chain"
 
@@ -252,7 +309,7 @@ func TestA24_StallIsLogged(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 				defer cancel()
 
-				results := p.send(ctx, p.handler(t, kind, fn), c.messages)
+				results := p.sendMessages(ctx, c.messages, p.handler(t, kind, fn))
 				time.Sleep(3 * time.Minute)
 				require.True(t, p.log.Has(c.level, append(c.parts, "consumers=billing")...), p.log)
 				require.Equal(t, 1, p.log.Count("error")+p.log.Count("info"), p.log)

@@ -15,14 +15,16 @@ import (
 func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
 	for _, value := range []any{"text", errPlanned, 42} {
 		err := call(t, middleware.Recover(func(msg *message.Message) ([]*message.Message, error) {
-			msg.SetContext(context.Background()) // like an inner middleware that does not restore the context after a panic
+			// An inner middleware may not restore the context after a panic.
+			msg.SetContext(context.Background())
 			panic(value)
 		}), "m")
 		require.ErrorContains(t, err, fmt.Sprint(value))
 	}
 
 	produced := []*message.Message{message.NewMessage("produced", nil)}
-	got, err := middleware.Recover(func(*message.Message) ([]*message.Message, error) { return produced, nil })(message.NewMessage("m", nil))
+	handler := middleware.Recover(func(*message.Message) ([]*message.Message, error) { return produced, nil })
+	got, err := handler(message.NewMessage("m", nil))
 	require.NoError(t, err)
 	require.Equal(t, produced, got)
 }
@@ -32,7 +34,7 @@ func TestA20_EndedDeliveryIsInterrupted(t *testing.T) {
 	cancel()
 
 	deliver := func(result error) error {
-		_, err := middleware.Interrupted(nothing(func(*message.Message) error { return result }))(message.NewMessageWithContext(ctx, "m", nil))
+		_, err := middleware.Interrupted(returning(result))(message.NewMessageWithContext(ctx, "m", nil))
 		return err
 	}
 
@@ -41,5 +43,7 @@ func TestA20_EndedDeliveryIsInterrupted(t *testing.T) {
 	require.ErrorIs(t, err, errPlanned)
 
 	require.NoError(t, deliver(nil), "what is done is done")
-	require.Equal(t, errPlanned, call(t, middleware.Interrupted(nothing(func(*message.Message) error { return errPlanned })), "m"))
+
+	// The error of a delivery that is not canceled stays unchanged.
+	require.Equal(t, errPlanned, call(t, middleware.Interrupted(returning(errPlanned)), "m"))
 }

@@ -18,14 +18,18 @@ func TestRetryBackoffDoubles(t *testing.T) {
 		cfg  middleware.RetryConfig
 		want []time.Duration
 	}{
-		"defaults": {middleware.RetryConfig{}, []time.Duration{100 * ms, 200 * ms}},
-		"capped":   {middleware.RetryConfig{Tries: 6, Interval: 10 * ms, MaxInterval: 50 * ms}, []time.Duration{10 * ms, 20 * ms, 40 * ms, 50 * ms, 50 * ms}},
+		"defaults": {cfg: middleware.RetryConfig{}, want: []time.Duration{100 * ms, 200 * ms}},
+		"capped": {
+			cfg:  middleware.RetryConfig{Tries: 6, Interval: 10 * ms, MaxInterval: 50 * ms},
+			want: []time.Duration{10 * ms, 20 * ms, 40 * ms, 50 * ms, 50 * ms},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				failure := errors.New("failed")
 				var calls []time.Time
-				handler := middleware.Retry(c.cfg, middleware.InboxConfig{})(func(*message.Message) ([]*message.Message, error) {
+				retry := middleware.Retry(c.cfg, middleware.InboxConfig{})
+				handler := retry(func(*message.Message) ([]*message.Message, error) {
 					calls = append(calls, time.Now())
 					return nil, failure
 				})

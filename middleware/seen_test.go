@@ -14,17 +14,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A4: a message marked as redelivered is looked up before a transaction begins. Unmarked and unknown messages are passed on.
+// A4: a message marked as redelivered is looked up before a transaction begins. Unmarked and unknown
+// messages are passed on.
 func TestA4_RedeliveryIsSkippedBeforeTheTransaction(t *testing.T) {
 	b := newBench(t)
-	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+	b.cfg.Consumer = consumerNamed("consumer")
 
 	marked := false
 	passed := 0
 	h := middleware.Seen(b.store, b.cfg, func(*message.Message) bool { return marked })(
 		func(msg *message.Message) ([]*message.Message, error) {
 			passed++
-			return b.once(nothing(effect))(msg)
+			return b.withInbox(withoutOutput(writeEffect))(msg)
 		})
 
 	require.NoError(t, call(t, h, "m"))
@@ -43,22 +44,24 @@ func TestA4_RedeliveryIsSkippedBeforeTheTransaction(t *testing.T) {
 	require.Equal(t, 2, b.log.Count("debug", "skipped", "message_uuid=m"))
 }
 
-type blindSeer struct{}
+// failingSeer fails every lookup, with a result that must be ignored.
+type failingSeer struct{}
 
-func (blindSeer) Seen(context.Context, inbox.Key) (bool, error) { return true, errPlanned }
+func (failingSeer) Seen(context.Context, inbox.Key) (bool, error) { return true, errPlanned }
 
 // A19: if the lookup fails, the message is passed to the next handler.
 func TestA19_FailedLookDecidesNothing(t *testing.T) {
-	h := middleware.Seen(blindSeer{}, middleware.InboxConfig{}, func(*message.Message) bool { return true })(nothing(func(*message.Message) error { return errPlanned }))
+	h := middleware.Seen(failingSeer{}, middleware.InboxConfig{}, alwaysRedelivered)(returning(errPlanned))
 	_, err := h(message.NewMessage("m", nil))
+
 	require.ErrorIs(t, err, errPlanned)
 }
 
-// either is a custom Seer that queries several stores concurrently, as an application might while it moves to
+// anyOfSeer is a custom Seer that queries several stores concurrently, as an application might while it moves to
 // another database. It does not use inbox.Firsts.
-type either []middleware.Seer
+type anyOfSeer []middleware.Seer
 
-func (e either) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+func (e anyOfSeer) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	seen := make([]bool, len(e))
 	errs := make([]error, len(e))
 	var all sync.WaitGroup
@@ -79,7 +82,7 @@ func (e either) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 // B8: for backward compatibility, several goroutines may query stores with the context of one delivery. A
 // concurrent map write would crash the process despite Recover. The race detector finds it reliably.
 func TestB8_SeerThatAsksSeveralStoresAtOnce(t *testing.T) {
-	var stores either
+	var stores anyOfSeer
 	key := inbox.Key{Consumer: "consumer", MessageID: "m"}
 	for range 8 {
 		work := uow.NewMemory()
@@ -92,14 +95,12 @@ func TestB8_SeerThatAsksSeveralStoresAtOnce(t *testing.T) {
 		stores = append(stores, store)
 	}
 
-	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
-	handler := middleware.Seen(stores, cfg, func(*message.Message) bool { return true })(func(*message.Message) ([]*message.Message, error) {
-		t.Error("it is handled already")
-		return nil, nil
-	})
+	handler := middleware.Seen(stores, fixedConsumer, alwaysRedelivered)(withoutOutput(mustNotRun(t)))
 
 	for range 2_000 {
 		_, err := handler(message.NewMessage("m", nil))
 		require.NoError(t, err)
 	}
 }
+
+func alwaysRedelivered(*message.Message) bool { return true }

@@ -30,8 +30,9 @@ func TestA5_A21_CopiesOfAPoisonMessage(t *testing.T) {
 			return nil, nil
 		})
 
-		for i, err := range s.deliver(t, h, messages(t, "a bad b bad c")...) {
-			require.Equal(t, i == 1 || i == 3, err != nil)
+		all := messages(t, "a bad b bad c")
+		for i, err := range s.deliver(t, h, all...) {
+			require.Equal(t, all[i].UUID == "bad", err != nil, "message %d", i)
 		}
 
 		require.Equal(t, []string{"a bad", "a b c", "bad", "bad"}, s.runs)
@@ -78,11 +79,12 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 					return nil, nil
 				})
 
-				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b c")...)...))
+				s.requireHandled(t, h, "a b c")
 				require.ElementsMatch(t, []string{"a", "b", "c"}, s.column(t, `SELECT name FROM effects`))
 
 				if begun {
-					require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=a", "wait for all goroutines"), s.log)
+					require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared",
+						"message_uuid=a", "wait for all goroutines"), s.log)
 					return
 				}
 
@@ -96,16 +98,36 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 	}
 }
 
+// outputRecorder records the IDs of the messages that a handler returns.
+type outputRecorder struct {
+	mu  sync.Mutex
+	ids []string
+}
+
+func (r *outputRecorder) record(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for _, out := range produced {
+			r.ids = append(r.ids, out.UUID)
+		}
+
+		return produced, err
+	}
+}
+
 // A9, A21: each message runs its own hooks after the commit and before its ack, so a panicking hook does not
 // affect the other messages. After a rollback, hooks run in reverse order.
 func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		var mu sync.Mutex
-		var after, undone, returned []string
+		var after, undone []string
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 			id := msg.UUID
-			if err := s.work.AfterEnd(msg.Context(), func(committed bool) {
+			err := s.work.AfterEnd(msg.Context(), func(committed bool) {
 				mu.Lock()
 				defer mu.Unlock()
 
@@ -118,7 +140,8 @@ func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 				if committed && id == "b" {
 					panic("planned")
 				}
-			}); err != nil || id == "bad" {
+			})
+			if err != nil || id == "bad" {
 				return nil, errors.Join(err, errPlanned)
 			}
 
@@ -126,21 +149,14 @@ func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 			return []*message.Message{message.NewMessage("of "+id, nil)}, nil
 		})
 
-		results := s.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
-			produced, err := h(msg)
-			mu.Lock()
-			defer mu.Unlock()
-			for _, out := range produced {
-				returned = append(returned, out.UUID)
-			}
-			return produced, err
-		}, messages(t, "a b c bad")...)
+		var output outputRecorder
+		results := s.deliver(t, output.record(h), messages(t, "a b c bad")...)
 
 		require.NoError(t, errors.Join(results[0], results[2]))
 		require.ErrorContains(t, results[1], "planned")
 		require.ElementsMatch(t, []string{"a", "b", "c"}, after)
 		require.Equal(t, []string{"bad", "c", "b", "a", "bad"}, undone)
-		require.ElementsMatch(t, []string{"of a", "of c"}, returned)
+		require.ElementsMatch(t, []string{"of a", "of c"}, output.ids)
 	})
 }
 
@@ -160,13 +176,13 @@ func (z zeroStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, 
 func TestA4_A9_A21_StoreOfAnApplicationBehindACommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
-		h := middleware.Shared(s.work, zeroStore{s.store}, s.cfg)(func(msg *message.Message) ([]*message.Message, error) {
-			if open, ok := msg.Context().Value(gate{}).(chan bool); ok {
-				<-open
+		shared := middleware.Shared(s.work, zeroStore{s.store}, s.cfg)
+		h := shared(func(msg *message.Message) ([]*message.Message, error) {
+			if waitIfGate(msg) {
 				return nil, errPlanned
 			}
 
-			err := effect(msg)
+			err := writeEffect(msg)
 			if msg.UUID == "ends" {
 				tx, none := uow.Tx[*sql.Tx](msg.Context())
 				require.NoError(t, none)
@@ -176,12 +192,13 @@ func TestA4_A9_A21_StoreOfAnApplicationBehindACommit(t *testing.T) {
 			return nil, err
 		})
 
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a ends b c")...)...))
+		s.requireHandled(t, h, "a ends b c")
 		require.ElementsMatch(t, []string{"a", "ends", "b", "c"}, s.column(t, `SELECT name FROM effects`))
 	})
 }
 
-// A9, A21: sharing requires a store: if a handler commits early, only the inbox rows show which messages were processed.
+// A9, A21: sharing requires a store: if a handler commits early, only the inbox rows show which messages
+// were processed.
 func TestA9_A21_NothingIsSharedWithoutAStore(t *testing.T) {
 	t.Run("none", func(t *testing.T) { nothingIsShared(t, nil) })
 	t.Run("one that remembers nothing", func(t *testing.T) { nothingIsShared(t, inboxstore.Disabled{}) })
@@ -192,8 +209,7 @@ func nothingIsShared(t *testing.T, store middleware.BatchStore) {
 		s := newSharing(t)
 		var runs []any
 		h := middleware.Shared(s.work, store, s.cfg)(func(msg *message.Message) ([]*message.Message, error) {
-			if open, ok := msg.Context().Value(gate{}).(chan bool); ok {
-				<-open
+			if waitIfGate(msg) {
 				return nil, errPlanned
 			}
 			conn, err := s.work.Conn(msg.Context())
@@ -201,13 +217,14 @@ func nothingIsShared(t *testing.T, store middleware.BatchStore) {
 			return nil, err
 		})
 
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b")...)...))
+		s.requireHandled(t, h, "a b")
 		require.Len(t, runs, 2)
 		require.NotSame(t, runs[0], runs[1])
 	})
 }
 
-// A9, A21: if a handler commits the shared transaction, the earlier messages count as handled, and their output is returned.
+// A9, A21: if a handler commits the shared transaction, the earlier messages count as handled, and their
+// output is returned.
 func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -228,22 +245,16 @@ func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 			return []*message.Message{message.NewMessage("of "+msg.UUID, nil)}, nil
 		})
 
-		var mu sync.Mutex
-		var returned []string
-		require.NoError(t, errors.Join(s.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
-			produced, err := h(msg)
-			mu.Lock()
-			defer mu.Unlock()
-			for _, out := range produced {
-				returned = append(returned, out.UUID)
-			}
-			return produced, err
-		}, messages(t, "a ends b")...)...))
+		var output outputRecorder
+		s.requireHandled(t, output.record(h), "a ends b")
 
-		require.ElementsMatch(t, []string{"of a", "of b"}, returned)
+		require.ElementsMatch(t, []string{"of a", "of b"}, output.ids)
 		require.True(t, after)
 		s.requireCounts(t, "consumer", map[string]int64{
-			"watermill_inbox.handled": 2, "watermill_inbox.skipped": 1, "watermill_inbox.failed": 2, "watermill_inbox.abandon_refused": 1, // one failure is the gate message
+			"watermill_inbox.handled":         2,
+			"watermill_inbox.skipped":         1,
+			"watermill_inbox.failed":          2, // one is the gate message
+			"watermill_inbox.abandon_refused": 1,
 		})
 	})
 }
@@ -253,7 +264,9 @@ func TestA21_ConsumersShareByThemselves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		s.cfg.Inbox.Consumer = func(msg *message.Message) string { return "consumer of " + msg.UUID[:1] }
-		require.NoError(t, errors.Join(s.deliver(t, s.handler(succeed), messages(t, "a1 b1 a2 b2")...)...))
+
+		s.requireHandled(t, s.handler(succeed), "a1 b1 a2 b2")
+
 		require.Equal(t, []string{"a1 a2", "b1 b2"}, s.runs)
 	})
 }
@@ -275,12 +288,14 @@ func TestA5_A21_ContextEndsBeforeTheCommonCommit(t *testing.T) {
 		all := messages(t, "a b c")
 		all[1] = message.NewMessageWithContext(ctx, "b", nil)
 		results := s.deliver(t, h, all...)
+
 		require.ErrorIs(t, results[1], context.Canceled)
 		s.requireEffects(t, "a", "c")
 	})
 }
 
-// A4, A21: a message that its handler nacked is kept out of shared transactions, even if it is not marked as redelivered.
+// A4, A21: a message that its handler nacked is kept out of shared transactions, even if it is not marked
+// as redelivered.
 func TestA4_A21_NackedMessageSharesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -292,6 +307,7 @@ func TestA4_A21_NackedMessageSharesNothing(t *testing.T) {
 		})
 
 		require.Error(t, s.deliver(t, h, messages(t, "a bad b")...)[1])
+
 		s.runs = nil
 		require.Error(t, s.deliver(t, h, messages(t, "c bad d")...)[1])
 		require.Contains(t, s.runs, "c d")
@@ -303,7 +319,7 @@ func TestA9_NestedWorkThatOutlivesItsTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		late := make(chan error, 1)
-		_, err := s.once(func(msg *message.Message) ([]*message.Message, error) {
+		_, err := s.withInbox(func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			inside := make(chan bool)
 			go func() {
@@ -322,35 +338,39 @@ func TestA9_NestedWorkThatOutlivesItsTransaction(t *testing.T) {
 	})
 }
 
-// rowsFirst inserts all inbox rows before any handler runs, like the Postgres store.
-type rowsFirst struct{ middleware.BatchStore }
+// rowsFirstStore inserts all inbox rows before any handler runs, like the Postgres store.
+type rowsFirstStore struct{ middleware.BatchStore }
 
-func (r rowsFirst) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, func(context.Context) error, error) {
+func (r rowsFirstStore) TryBeginShared(
+	ctx context.Context, keys []inbox.Key,
+) ([]inbox.Outcome, func(context.Context) error, error) {
 	outcomes, err := r.TryBeginBatch(ctx, keys)
 	return outcomes, func(context.Context) error { return nil }, err
 }
 
-// prefixing is a custom store wrapper that predates TryBeginShared and inherits it by embedding.
-type prefixing struct{ rowsFirst }
+// prefixingStore is a custom store wrapper that predates TryBeginShared and inherits it by embedding.
+type prefixingStore struct{ rowsFirstStore }
 
-func (p prefixing) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+func (p prefixingStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	key.MessageID = "prefix " + key.MessageID
-	return p.rowsFirst.TryBegin(ctx, key)
+	return p.rowsFirstStore.TryBegin(ctx, key)
 }
 
 // A3, A21: a promoted TryBeginShared method must not bypass the wrapper's TryBegin.
 func TestA3_A21_StoreAroundAnotherOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
-		h := middleware.Shared(s.work, prefixing{rowsFirst{s.store}}, s.cfg)(func(msg *message.Message) ([]*message.Message, error) {
-			if open, ok := msg.Context().Value(gate{}).(chan bool); ok {
-				<-open
+		shared := middleware.Shared(s.work, prefixingStore{rowsFirstStore{s.store}}, s.cfg)
+		h := shared(func(msg *message.Message) ([]*message.Message, error) {
+			if waitIfGate(msg) {
 				return nil, errPlanned
 			}
-			return nil, effect(msg)
+			return nil, writeEffect(msg)
 		})
 
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b")...)...))
-		require.Equal(t, []string{"prefix a", "prefix b"}, s.column(t, `SELECT message_id FROM inbox_messages ORDER BY 1`))
+		s.requireHandled(t, h, "a b")
+
+		recorded := s.column(t, `SELECT message_id FROM inbox_messages ORDER BY 1`)
+		require.Equal(t, []string{"prefix a", "prefix b"}, recorded)
 	})
 }

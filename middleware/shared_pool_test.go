@@ -66,17 +66,17 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 		handler time.Duration
 		want    int
 	}{
-		{24, 100 * time.Microsecond, 3},
-		{24, 1200 * time.Microsecond, 22},
-		{4, 1200 * time.Microsecond, 3},
-		{0, 1200 * time.Microsecond, 16},
-		{100, 3 * time.Millisecond, 32},
+		{size: 24, handler: 100 * time.Microsecond, want: 3},
+		{size: 24, handler: 1200 * time.Microsecond, want: 22},
+		{size: 4, handler: 1200 * time.Microsecond, want: 3},
+		{size: 0, handler: 1200 * time.Microsecond, want: 16},
+		{size: 100, handler: 3 * time.Millisecond, want: 32},
 	} {
 		t.Run(fmt.Sprint(test.size, " connections, ", test.handler), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pool := &countingPool{size: test.size}
 				handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
-					Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+					Inbox: middleware.InboxConfig{Consumer: consumerNamed("c")},
 				})(func(*message.Message) ([]*message.Message, error) {
 					time.Sleep(test.handler)
 					return nil, nil
@@ -112,8 +112,9 @@ func TestA21_BacklogOfDuplicatesFillsTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := &countingPool{size: 24}
 		handle := middleware.Shared(uow.New(pool, dialect.SQLite), duplicateStore{}, middleware.SharedConfig{
-			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+			Inbox: middleware.InboxConfig{Consumer: consumerNamed("c")},
 		})(func(*message.Message) ([]*message.Message, error) { return nil, assert.AnError })
+
 		var all sync.WaitGroup
 		for worker := range 400 {
 			all.Go(func() {
@@ -129,20 +130,24 @@ func TestA21_BacklogOfDuplicatesFillsTransactions(t *testing.T) {
 	})
 }
 
-// If a handler's shared and separate transactions had different names, the pool would reserve a connection for a second consumer.
+// If a handler's shared and separate transactions had different names, the pool would reserve a connection
+// for a second consumer.
 func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
-	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }}
-	fail := func() ([]*message.Message, error) { // moves the message to a separate transaction
+	cfg := middleware.InboxConfig{Consumer: consumerNamed("c")}
+
+	// A failure moves the message to a separate transaction.
+	fail := func(*message.Message) ([]*message.Message, error) {
 		time.Sleep(time.Millisecond)
 		return nil, errors.New("planned")
 	}
+	failBatch := func(_ context.Context, batch []*message.Message) ([]*message.Message, error) { return fail(batch[0]) }
 
 	for name, build := range map[string]func(*uow.UnitOfWork) message.HandlerFunc{
 		"Shared": func(work *uow.UnitOfWork) message.HandlerFunc {
-			return middleware.Shared(work, freshStore{}, middleware.SharedConfig{Inbox: cfg})(func(*message.Message) ([]*message.Message, error) { return fail() })
+			return middleware.Shared(work, freshStore{}, middleware.SharedConfig{Inbox: cfg})(fail)
 		},
 		"Batch": func(work *uow.UnitOfWork) message.HandlerFunc {
-			return middleware.Batch(work, freshStore{}, middleware.BatchConfig{Inbox: cfg}, func(context.Context, []*message.Message) ([]*message.Message, error) { return fail() })
+			return middleware.Batch(work, freshStore{}, middleware.BatchConfig{Inbox: cfg}, failBatch)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,7 +166,7 @@ func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
 				deliver(build(work))
 
 				pool.peak = 0
-				deliver(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Consumer: cfg.Consumer})(func(*message.Message) ([]*message.Message, error) { return fail() }))
+				deliver(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Consumer: cfg.Consumer})(fail))
 				require.Equal(t, 3, pool.peak, "the only consumer can use all connections except the spare one")
 			})
 		})

@@ -2,7 +2,6 @@ package middleware_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -24,9 +23,11 @@ type freshStore struct{}
 func (freshStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return inbox.Fresh, nil
 }
+
 func (freshStore) TryBeginBatch(_ context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	return make([]inbox.Outcome, len(keys)), nil
 }
+
 func (freshStore) Complete(context.Context, inbox.Key) error        { return nil }
 func (freshStore) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }
 
@@ -41,7 +42,7 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 				var mu sync.Mutex
 				handled := 0
 				h := middleware.Shared(work, freshStore{}, middleware.SharedConfig{
-					Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+					Inbox: middleware.InboxConfig{Consumer: consumerNamed("c")},
 				})(func(msg *message.Message) ([]*message.Message, error) {
 					if strings.HasPrefix(msg.UUID, "hangs") {
 						<-open
@@ -89,11 +90,21 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 // A21: a slow handler that honors its context delays the other messages by only a few seconds. It is then retried
 // in a separate transaction, without that limit.
 func TestA21_SlowHandlerAmongOthers(t *testing.T) {
-	t.Run("heeds its context", func(t *testing.T) { slowAmongOthers(t, true, 5*time.Second) })
-	t.Run("ignores it", func(t *testing.T) { slowAmongOthers(t, false, time.Hour) })
+	t.Run("heeds its context", func(t *testing.T) {
+		slowAmongOthers(t, slowHandler{heedsContext: true, delaysOthers: 5 * time.Second})
+	})
+	t.Run("ignores it", func(t *testing.T) {
+		slowAmongOthers(t, slowHandler{heedsContext: false, delaysOthers: time.Hour})
+	})
 }
 
-func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
+// slowHandler describes a handler that needs an hour, and its expected effect on other messages.
+type slowHandler struct {
+	heedsContext bool
+	delaysOthers time.Duration
+}
+
+func slowAmongOthers(t *testing.T, slow slowHandler) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		s.db.SetMaxOpenConns(0)
@@ -104,7 +115,7 @@ func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "slow" {
 				ended := msg.Context().Done()
-				if !heeds {
+				if !slow.heedsContext {
 					ended = nil
 				}
 
@@ -122,10 +133,16 @@ func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
 			})
 		})
 
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a slow b")...)...))
+		s.requireHandled(t, h, "a slow b")
+
 		require.Equal(t, []string{"a slow", "a b", "slow"}, s.runs)
-		require.Equal(t, map[string]time.Duration{"a": wait, "b": wait, "slow": wait + time.Hour}, took)
-		require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=slow", "exceeded the 5s limit"), s.log)
+		require.Equal(t, map[string]time.Duration{
+			"a":    slow.delaysOthers,
+			"b":    slow.delaysOthers,
+			"slow": slow.delaysOthers + time.Hour,
+		}, took)
+		require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared",
+			"message_uuid=slow", "exceeded the 5s limit"), s.log)
 	})
 }
 
@@ -139,11 +156,11 @@ func TestA21_SharingComesBackAfterASlowHour(t *testing.T) {
 			return nil, nil
 		})
 
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b")...)...))
+		s.requireHandled(t, h, "a b")
 		require.Equal(t, []string{"a b"}, s.runs)
 
 		s.runs = nil
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "c d")...)...))
+		s.requireHandled(t, h, "c d")
 		require.ElementsMatch(t, []string{"c", "d"}, s.runs, "where handlers wait each has a transaction")
 
 		delay = 0
@@ -153,7 +170,7 @@ func TestA21_SharingComesBackAfterASlowHour(t *testing.T) {
 		}
 
 		s.runs = nil
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "e f")...)...))
+		s.requireHandled(t, h, "e f")
 		require.Equal(t, []string{"e f"}, s.runs)
 	})
 }

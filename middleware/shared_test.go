@@ -38,19 +38,37 @@ func newSharing(t *testing.T) *sharing {
 	// Make transactions wait in the pool instead of in SQLite. A wait in SQLite stops the fake clock, so a sleeping
 	// lock holder would stall the test for the whole busy_timeout.
 	s.db.SetMaxOpenConns(1)
-	s.bench.cfg.Consumer = func(*message.Message) string { return "consumer" }
-	s.cfg = middleware.SharedConfig{Inbox: s.bench.cfg, UnitOfWork: s.uowCfg, Order: func(msg *message.Message) uint64 { return uint64(msg.Payload[0]) }}
+	s.bench.cfg.Consumer = consumerNamed("consumer")
+	s.cfg = middleware.SharedConfig{
+		Inbox:      s.bench.cfg,
+		UnitOfWork: s.uowCfg,
+		Order:      func(msg *message.Message) uint64 { return uint64(msg.Payload[0]) },
+	}
 	return s
 }
 
-// gate is the context key of a channel. The handler blocks until that channel is closed, and then fails.
-type gate struct{}
+// gateKey is the context key of a channel. The handler blocks until that channel is closed, and then fails.
+type gateKey struct{}
+
+// waitIfGate reports whether msg is a gate message, after waiting until its gate opens.
+func waitIfGate(msg *message.Message) bool {
+	open, isGate := msg.Context().Value(gateKey{}).(chan bool)
+	if isGate {
+		<-open
+	}
+	return isGate
+}
+
+// gateMessage returns a message that blocks its handler until open is closed.
+func gateMessage(t *testing.T, id string, open chan bool) *message.Message {
+	return message.NewMessageWithContext(context.WithValue(t.Context(), gateKey{}, open), id, []byte{0})
+}
 
 // handler returns a handler that writes an effect for each message and then calls fn.
 func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
-	return middleware.Recover(middleware.Shared(s.work, s.store, s.cfg)(func(msg *message.Message) ([]*message.Message, error) {
-		if open, ok := msg.Context().Value(gate{}).(chan bool); ok {
-			<-open
+	shared := middleware.Shared(s.work, s.store, s.cfg)
+	return middleware.Recover(shared(func(msg *message.Message) ([]*message.Message, error) {
+		if waitIfGate(msg) {
 			return nil, errPlanned
 		}
 
@@ -69,7 +87,7 @@ func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 		*last = strings.TrimSpace(*last + " " + msg.UUID)
 		s.mu.Unlock()
 
-		if err := effect(msg); err != nil {
+		if err := writeEffect(msg); err != nil {
 			return nil, err
 		}
 
@@ -82,11 +100,10 @@ func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ...*message.Message) []error {
 	results := make([]error, len(messages))
 	var all sync.WaitGroup
+
 	s.gates++
 	open := make(chan bool)
-	all.Go(func() {
-		_, _ = handler(message.NewMessageWithContext(context.WithValue(t.Context(), gate{}, open), fmt.Sprint("gate", s.gates), []byte{0}))
-	})
+	all.Go(func() { _, _ = handler(gateMessage(t, fmt.Sprint("gate", s.gates), open)) })
 	synctest.Wait()
 
 	for i, msg := range messages {
@@ -108,8 +125,15 @@ func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ..
 	return results
 }
 
+// requireHandled is like deliver for space-separated message IDs, and expects all messages to succeed.
+func (s *sharing) requireHandled(t *testing.T, handler message.HandlerFunc, ids string) {
+	t.Helper()
+	require.NoError(t, errors.Join(s.deliver(t, handler, messages(t, ids)...)...))
+}
+
 var errGoexit = errors.New("the goroutine has ended")
 
+// messages returns a message for each of the space-separated IDs.
 func messages(t *testing.T, ids string) (all []*message.Message) {
 	for _, id := range strings.Fields(ids) {
 		all = append(all, message.NewMessageWithContext(t.Context(), id, nil))
@@ -126,7 +150,7 @@ func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 		s := newSharing(t)
 		var commits atomic.Int64
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
-			if msg.Context().Value(tenant{}) != "tenant of "+msg.UUID {
+			if msg.Context().Value(tenantKey{}) != "tenant of "+msg.UUID {
 				return nil, errPlanned
 			}
 			if _, bounded := msg.Context().Deadline(); bounded != (msg.UUID == "c") {
@@ -135,10 +159,10 @@ func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 			return nil, uow.AfterCommit(msg.Context(), func() { commits.Add(1) })
 		})
 
-		of := func(ids string) []*message.Message {
+		withContexts := func(ids string) []*message.Message {
 			all := messages(t, ids)
 			for _, msg := range all {
-				ctx := context.WithValue(t.Context(), tenant{}, "tenant of "+msg.UUID)
+				ctx := context.WithValue(t.Context(), tenantKey{}, "tenant of "+msg.UUID)
 				if msg.UUID == "c" {
 					var cancel context.CancelFunc
 					ctx, cancel = context.WithTimeout(ctx, time.Hour)
@@ -151,12 +175,17 @@ func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 			return all
 		}
 
-		require.NoError(t, errors.Join(s.deliver(t, h, of("d c d a")...)...))
-		require.NoError(t, errors.Join(s.deliver(t, h, of("a b c")...)...))
+		require.NoError(t, errors.Join(s.deliver(t, h, withContexts("d c d a")...)...))
+		require.NoError(t, errors.Join(s.deliver(t, h, withContexts("a b c")...)...))
+
 		require.Equal(t, []string{"d c a", "b"}, s.runs)
 		require.EqualValues(t, 4, commits.Load())
 		s.requireEffects(t, "d", "c", "a", "b")
-		s.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 4, "watermill_inbox.skipped": 3, "watermill_inbox.failed": 2}) // the two gate messages fail
+		s.requireCounts(t, "consumer", map[string]int64{
+			"watermill_inbox.handled": 4,
+			"watermill_inbox.skipped": 3,
+			"watermill_inbox.failed":  2, // the two gate messages
+		})
 	})
 }
 
@@ -167,7 +196,7 @@ func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 		"error":              func() error { return errPlanned },
 		"panic":              func() error { panic("planned") },
 		"ends its goroutine": func() error { runtime.Goexit(); return nil },
-		"a nil pointer":      func() error { var none *planned; return none },
+		"a nil pointer":      func() error { var none *nilUnsafeError; return none },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -184,10 +213,11 @@ func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 				require.Error(t, results[2])
 				require.NoError(t, errors.Join(results[0], results[1], results[3], results[4]))
 				require.Equal(t, []string{"a b bad", "a b c d", "bad"}, s.runs)
-				require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=bad", "consumer=consumer", "messages=5"))
+				require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared",
+					"message_uuid=bad", "consumer=consumer", "messages=5"))
 
 				s.runs = nil
-				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "e f")...)...))
+				s.requireHandled(t, h, "e f")
 				require.Error(t, s.deliver(t, h, messages(t, "g bad h")...)[1])
 				require.Contains(t, s.runs, "g h")
 				require.Contains(t, s.runs, "bad")
@@ -197,10 +227,10 @@ func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 	}
 }
 
-// planned is an error whose Error method panics on a nil receiver, as many do.
-type planned struct{ text string }
+// nilUnsafeError is an error whose Error method panics on a nil receiver, as many do.
+type nilUnsafeError struct{ text string }
 
-func (p *planned) Error() string { return p.text }
+func (p *nilUnsafeError) Error() string { return p.text }
 
 // A5, A21: one failure among about 1,000 messages makes the others run at most twice.
 func TestA5_A21_PoisonAmongAThousand(t *testing.T) {
@@ -246,21 +276,23 @@ func TestA5_A21_NothingIsSharedWhereManyFail(t *testing.T) {
 			return nil, nil
 		})
 
-		for i, err := range s.deliver(t, h, messages(t, "a bad1 b bad2 bad3 bad4 c")...) {
-			require.Equal(t, i != 0 && i != 2 && i != 6, err != nil)
+		all := messages(t, "a bad1 b bad2 bad3 bad4 c")
+		for i, err := range s.deliver(t, h, all...) {
+			require.Equal(t, strings.HasPrefix(all[i].UUID, "bad"), err != nil, all[i].UUID)
 		}
 
 		require.Equal(t, []string{"a bad1", "a b bad2", "a b bad3", "a b bad4"}, s.runs[:4])
 		require.ElementsMatch(t, []string{"a", "b", "c", "bad1", "bad2", "bad3", "bad4"}, s.runs[4:])
-		require.Equal(t, 1, s.log.Count("info", "Messages that shared a transaction are handled by themselves", "messages=4"))
+		require.Equal(t, 1, s.log.Count("info", "Messages that shared a transaction are handled by themselves",
+			"messages=4"))
 
 		s.runs = nil
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "d e")...)...))
+		s.requireHandled(t, h, "d e")
 		require.ElementsMatch(t, []string{"d", "e"}, s.runs)
 
 		s.runs = nil
 		time.Sleep(time.Minute)
-		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "f g")...)...))
+		s.requireHandled(t, h, "f g")
 		require.Equal(t, []string{"f g"}, s.runs)
 	})
 }
@@ -273,10 +305,28 @@ func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 		level  string
 		line   string
 	}{
-		"commits and succeeds":    {(*sql.Tx).Commit, nil, "info", "WARNING: the handler committed the transaction itself"},
-		"commits and fails":       {(*sql.Tx).Commit, errPlanned, "error", "The inbox row is committed"},
-		"rolls back and succeeds": {(*sql.Tx).Rollback, nil, "info", "handled by themselves"},
-		"rolls back and fails":    {(*sql.Tx).Rollback, errPlanned, "info", "in a separate transaction, and the others are retried together"},
+		"commits and succeeds": {
+			end:   (*sql.Tx).Commit,
+			level: "info",
+			line:  "WARNING: the handler committed the transaction itself",
+		},
+		"commits and fails": {
+			end:    (*sql.Tx).Commit,
+			result: errPlanned,
+			level:  "error",
+			line:   "The inbox row is committed",
+		},
+		"rolls back and succeeds": {
+			end:   (*sql.Tx).Rollback,
+			level: "info",
+			line:  "handled by themselves",
+		},
+		"rolls back and fails": {
+			end:    (*sql.Tx).Rollback,
+			result: errPlanned,
+			level:  "info",
+			line:   "in a separate transaction, and the others are retried together",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -286,6 +336,7 @@ func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 					if msg.UUID != "ends" || ended {
 						return nil, nil
 					}
+
 					ended = true
 					tx, err := uow.Tx[*sql.Tx](msg.Context())
 					require.NoError(t, err)
@@ -293,9 +344,11 @@ func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 					return nil, test.result
 				})
 
-				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a ends b c")...)...))
-				require.ElementsMatch(t, []string{"a", "ends", "b", "c"}, s.column(t, `SELECT name FROM effects`), s.runs)
-				require.ElementsMatch(t, []string{"a", "ends", "b", "c"}, s.column(t, `SELECT message_id FROM inbox_messages`))
+				s.requireHandled(t, h, "a ends b c")
+
+				all := []string{"a", "ends", "b", "c"}
+				require.ElementsMatch(t, all, s.column(t, `SELECT name FROM effects`), s.runs)
+				require.ElementsMatch(t, all, s.column(t, `SELECT message_id FROM inbox_messages`))
 				require.Equal(t, 1, s.log.Count(test.level, test.line), s.log)
 			})
 		})
@@ -368,10 +421,9 @@ func TestA20_A21_ContextEndsInLine(t *testing.T) {
 		h := s.handler(succeed)
 		open := make(chan bool)
 		var first sync.WaitGroup
-		first.Go(func() {
-			_, _ = h(message.NewMessageWithContext(context.WithValue(t.Context(), gate{}, open), "gate", []byte{0}))
-		})
+		first.Go(func() { _, _ = h(gateMessage(t, "gate", open)) })
 		synctest.Wait()
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 

@@ -29,7 +29,11 @@ func traces(t *testing.T) (*tracetest.SpanRecorder, trace.Tracer) {
 	propagator := otel.GetTextMapPropagator()
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.TraceContext{})
-	t.Cleanup(func() { otel.SetTracerProvider(before); otel.SetTextMapPropagator(propagator) })
+	t.Cleanup(func() {
+		otel.SetTracerProvider(before)
+		otel.SetTextMapPropagator(propagator)
+	})
+
 	return spans, provider.Tracer("test")
 }
 
@@ -43,26 +47,19 @@ func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 	otel.GetTextMapPropagator().Inject(ctx, carrier)
 	producer.End()
 
-	s := start(t, func(msg *message.Message) error {
+	s := startRouter(t, func(msg *message.Message) error {
 		_, own := tracer.Start(msg.Context(), "charge")
 		own.End()
 		if msg.UUID == "bad" {
 			return errPlanned
 		}
-		return effect(msg)
+		return writeEffect(msg)
 	}, append([]message.HandlerMiddleware{middleware.Telemetry(b.cfg)}, b.chain()...)...)
 
 	for _, id := range []string{"m", "m", "bad"} {
 		msg := message.NewMessage(id, []byte("secret"))
 		msg.Metadata = message.Metadata(carrier)
-		s.out <- msg
-
-		select {
-		case <-msg.Acked():
-			require.Equal(t, "m", id)
-		case <-msg.Nacked():
-			require.Equal(t, "bad", id)
-		}
+		require.Equal(t, id == "m", s.deliver(t, msg), "whether %s is acked", id)
 	}
 
 	var deliveries []sdktrace.ReadOnlySpan
@@ -95,7 +92,10 @@ func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 	}
 
 	b.requireCounts(t, "consumer", map[string]int64{
-		"watermill_inbox.handled": 1, "watermill_inbox.skipped": 1, "watermill_inbox.failed": 1, "watermill_inbox.abandoned": 1,
+		"watermill_inbox.handled":   1,
+		"watermill_inbox.skipped":   1,
+		"watermill_inbox.failed":    1,
+		"watermill_inbox.abandoned": 1,
 	})
 }
 
@@ -110,7 +110,8 @@ func parentOf(span sdktrace.ReadOnlySpan, among []sdktrace.ReadOnlySpan) sdktrac
 
 // The limits apply to the whole chain, with tracing turned off.
 func TestAllocationsOfADelivery(t *testing.T) {
-	before := otel.GetTracerProvider() // the default provider keeps recording once another test has installed a provider
+	// The default provider keeps recording once another test has installed a provider.
+	before := otel.GetTracerProvider()
 	otel.SetTracerProvider(noop.NewTracerProvider())
 	t.Cleanup(func() { otel.SetTracerProvider(before) })
 
@@ -118,10 +119,14 @@ func TestAllocationsOfADelivery(t *testing.T) {
 	for name, c := range map[string]struct {
 		outcome inbox.Outcome
 		most    float64
-	}{"fresh": {inbox.Fresh, 25}, "duplicate": {inbox.Duplicate, 25}} {
-		handler := benchmarked(work, stub{outcome: c.outcome})
+	}{
+		"fresh":     {outcome: inbox.Fresh, most: 25},
+		"duplicate": {outcome: inbox.Duplicate, most: 25},
+	} {
+		handler := benchmarked(work, fixedResultStore{outcome: c.outcome})
 		msg := message.NewMessage(strings.Repeat("m", 26), nil)
 		ctx := t.Context()
+
 		allocations := testing.AllocsPerRun(100, func() {
 			msg.SetContext(ctx)
 			_, _ = handler(msg)

@@ -20,8 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-var fixedConsumer = middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
-
 // B6: the errors of a handler's own calls count in middlewares that the application has assembled.
 func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 	for _, mode := range []string{"transactional", "shared", "leased", "batch", "joined"} {
@@ -29,17 +27,20 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				work := uow.NewMemory()
 				store := inboxstore.NewMemory(work)
+
 				var cause error
-				handler := nothing(func(*message.Message) error { return cause })
+				handler := withoutOutput(func(*message.Message) error { return cause })
+
 				switch mode {
 				case "shared":
 					handler = middleware.Shared(work, store, middleware.SharedConfig{Inbox: fixedConsumer})(handler)
 				case "leased":
 					handler = middleware.Leased(work, store, middleware.LeasedConfig{Inbox: fixedConsumer})(handler)
 				case "batch":
-					handler = middleware.Batch(work, store, middleware.BatchConfig{Inbox: fixedConsumer}, func(context.Context, []*message.Message) ([]*message.Message, error) {
+					failFirst := func(context.Context, []*message.Message) ([]*message.Message, error) {
 						return nil, middleware.BatchError{0: cause}
-					})
+					}
+					handler = middleware.Batch(work, store, middleware.BatchConfig{Inbox: fixedConsumer}, failFirst)
 				case "joined":
 					b := newBench(t)
 					joined, err := b.db.Begin()
@@ -47,18 +48,27 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 					defer func() { require.NoError(t, joined.Rollback()) }()
 					b.join(joined, new(int))
 					work = b.work
-					handler = b.once(handler)
+					handler = b.withInbox(handler)
 				default:
-					handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(store, fixedConsumer)(handler))
+					handler = middleware.Inbox(store, fixedConsumer)(handler)
+					handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(handler)
 				}
 
-				handler = middleware.Attempts(store, middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 2})(handler)
+				cfg := middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 2}
+				handler = middleware.Attempts(store, cfg)(handler)
+
+				// The library's own errors of these kinds would not count.
 				for i, err := range []error{
-					inbox.ErrInFlight, inbox.ErrLeaseLost, inbox.ErrStore, inbox.ErrInterrupted,
-					&uow.OpError{Op: "begin", Err: errPlanned, Work: work}, &uow.OpError{Op: "join", Err: errPlanned, Work: work},
+					inbox.ErrInFlight,
+					inbox.ErrLeaseLost,
+					inbox.ErrStore,
+					inbox.ErrInterrupted,
+					&uow.OpError{Op: "begin", Err: errPlanned, Work: work},
+					&uow.OpError{Op: "join", Err: errPlanned, Work: work},
 				} {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 					cause = err
+
 					_, first := handler(message.NewMessageWithContext(ctx, fmt.Sprint(i), nil))
 					require.ErrorIs(t, first, cause)
 					require.False(t, inbox.Transient(first), cause)
@@ -79,8 +89,7 @@ func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
 		rolledBack := 0
-		cfg := middleware.BatchConfig{MaxMessages: 3, Wait: time.Second, Inbox: fixedConsumer}
-		handler := middleware.Batch(work, inboxstore.NewMemory(work), cfg, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
+		nackOne := func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 			if i := slices.IndexFunc(batch, func(msg *message.Message) bool { return msg.UUID == "nacked" }); i >= 0 {
 				batch[i].Nack()
 				if len(batch) > 1 {
@@ -88,7 +97,9 @@ func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 				}
 			}
 			return nil, nil
-		})
+		}
+		cfg := middleware.BatchConfig{MaxMessages: 3, Wait: time.Second, Inbox: fixedConsumer}
+		handler := middleware.Batch(work, inboxstore.NewMemory(work), cfg, nackOne)
 
 		for round := range 4 {
 			var deliveries sync.WaitGroup
@@ -107,15 +118,18 @@ func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 	})
 }
 
-// A16, B6: after a handler has rolled back a joined transaction, the subscriber gets it back immediately. The redelivery backs off.
+// A16, B6: after a handler has rolled back a joined transaction, the subscriber gets it back immediately.
+// The redelivery backs off.
 func TestA16_B6_RollbackOfAJoinedTransactionBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		var tx *sql.Tx
-		b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true }
+		b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) {
+			return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
+		}
 
 		var runs []time.Time
-		handler := middleware.Abandoned(b.counted(middleware.AttemptsConfig{Max: 1}, func(*message.Message) error {
+		handler := middleware.Abandoned(b.withAttempts(middleware.AttemptsConfig{Max: 1}, func(*message.Message) error {
 			runs = append(runs, time.Now())
 			return tx.Rollback()
 		}))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,12 +24,12 @@ import (
 func TestA12_RetryOutsideGetsAFreshTransaction(t *testing.T) {
 	b := newBench(t)
 	seen := map[*sql.Tx]bool{}
-	s := start(t, func(msg *message.Message) error {
+	s := startRouter(t, func(msg *message.Message) error {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		require.NoError(t, err)
 		seen[tx] = true
 
-		if err := effect(msg); err != nil {
+		if err := writeEffect(msg); err != nil {
 			return err
 		}
 
@@ -42,7 +43,7 @@ func TestA12_RetryOutsideGetsAFreshTransaction(t *testing.T) {
 		return nil
 	}, b.fullChain(t)...)
 
-	require.True(t, s.deliver(t, "m", ""))
+	s.requireAcked(t, "m")
 	require.Len(t, seen, 3)
 	b.requireEffects(t, "m")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.failed": 2})
@@ -60,7 +61,7 @@ func TestA16_DeliveryDoesNotJoinWhatItsContextCarries(t *testing.T) {
 	}))
 
 	msg.SetContext(publisher) // this transaction has ended, so joining it would fail
-	_, err := b.once(nothing(effect))(msg)
+	_, err := b.withInbox(withoutOutput(writeEffect))(msg)
 	require.NoError(t, err)
 	require.Equal(t, publisher, msg.Context())
 	b.requireEffects(t, "m")
@@ -72,8 +73,8 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 		b := newBench(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		msg := message.NewMessageWithContext(ctx, "m", nil)
-		handler := middleware.Interrupted(b.once(nothing(func(msg *message.Message) error {
-			require.NoError(t, effect(msg))
+		handler := middleware.Interrupted(b.withInbox(withoutOutput(func(msg *message.Message) error {
+			require.NoError(t, writeEffect(msg))
 			cancel()
 			return nil
 		})))
@@ -83,11 +84,12 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 		require.ErrorIs(t, err, inbox.ErrInterrupted, "the delivery itself is over: that is nobody's fault")
 		b.requireEffects(t)
 
-		timeout := middleware.Recover(wm.Timeout(200 * time.Millisecond)(b.once(nothing(func(msg *message.Message) error {
-			require.NoError(t, effect(msg))
+		slow := b.withInbox(withoutOutput(func(msg *message.Message) error {
+			require.NoError(t, writeEffect(msg))
 			<-msg.Context().Done()
 			return nil
-		}))))
+		}))
+		timeout := middleware.Recover(wm.Timeout(200 * time.Millisecond)(slow))
 
 		err = call(t, timeout, "m")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -109,11 +111,11 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 	for name, makeHandler := range map[string]func(*testing.T) (*bench, message.HandlerFunc){
 		"one transaction each": func(t *testing.T) (*bench, message.HandlerFunc) {
 			b := newBench(t)
-			return b, b.once(nothing(effect))
+			return b, b.withInbox(withoutOutput(writeEffect))
 		},
 		"batch": func(t *testing.T) (*bench, message.HandlerFunc) {
-			b := newBatches(t, 2)
-			return b.bench, b.handler(func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil })
+			b := newBatchesOf(t, 2)
+			return b.bench, b.handler(nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -125,7 +127,8 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 			_, err = handler(message.NewMessageWithContext(late, "late", nil))
 			require.ErrorIs(t, err, inbox.ErrInterrupted)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.ErrorContains(t, err, "the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight")
+			require.ErrorContains(t, err,
+				"the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight")
 			require.Equal(t, 1, b.log.Count("error", line, "message_uuid=late", "consumer=", "reduce the number"), b.log)
 		})
 	}
@@ -134,22 +137,28 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 // A7: a busy error is retried in a new transaction, a limited number of times.
 func TestA7_BusyDatabaseIsAskedAgain(t *testing.T) {
 	b := newBench(t)
-	for _, test := range []struct{ retries, busy, runs int }{{0, 2, 3}, {1, 1, 2}, {1, 2, 2}} {
+	for _, test := range []struct{ retries, busy, runs int }{
+		{retries: 0, busy: 2, runs: 3},
+		{retries: 1, busy: 1, runs: 2},
+		{retries: 1, busy: 2, runs: 2},
+	} {
 		b.uowCfg.Retries = test.retries
 		runs := 0
-		err := call(t, b.once(nothing(func(msg *message.Message) error {
+		handler := b.withInbox(withoutOutput(func(msg *message.Message) error {
 			runs++
 			if runs <= test.busy {
-				return engineError(5)
+				return sqliteBusy
 			}
 			return nil
-		})), "m"+string(rune('0'+test.retries))+string(rune('0'+test.busy)))
+		}))
+
+		err := call(t, handler, fmt.Sprintf("m%d%d", test.retries, test.busy))
 
 		require.Equal(t, test.runs, runs)
 		if test.runs > test.busy {
 			require.NoError(t, err)
 		} else {
-			require.Equal(t, engineError(5), err)
+			require.Equal(t, sqliteBusy, err)
 		}
 	}
 }
@@ -157,63 +166,84 @@ func TestA7_BusyDatabaseIsAskedAgain(t *testing.T) {
 // engineError is an error with a SQLite result code.
 type engineError int
 
+const (
+	sqliteBusy     engineError = 5
+	sqliteReadOnly engineError = 8
+	sqliteFull     engineError = 13
+)
+
 func (engineError) Error() string { return "an error of the engine" }
 func (e engineError) Code() int   { return int(e) }
 
+// The subtests are steps that share one database and one outbox.
 func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	b := newBench(t)
-	stage := &stager{}
+	stage := &recordingOutbox{}
 	outbox := middleware.Outbox(stage)
 	returns := func(msg *message.Message) ([]*message.Message, error) {
-		return []*message.Message{message.NewMessage("1", nil), message.NewMessage("2", nil)}, effect(msg)
+		return []*message.Message{message.NewMessage("1", nil), message.NewMessage("2", nil)}, writeEffect(msg)
 	}
-	require.ErrorIs(t, call(t, b.once(outbox(returns)), "m"), middleware.ErrNoPublishTopic)
-	require.Zero(t, stage.calls)
-	b.requireEffects(t)
 
-	r, err := message.NewRouter(message.RouterConfig{}, nil)
-	require.NoError(t, err)
-	s := &source{out: make(chan *message.Message)}
-	r.AddMiddleware(b.chain(outbox)...) // wrong order: outbox runs outside the transaction
-	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), returns)
-	testutil.Run(t, r)
+	run := func(t *testing.T, handler message.HandlerFunc, chain []message.HandlerMiddleware) *source {
+		r, err := message.NewRouter(message.RouterConfig{}, nil)
+		require.NoError(t, err)
 
-	stage.err = nil
-	require.False(t, s.deliver(t, "outside", ""), "staged without a transaction")
+		s := newSource()
+		r.AddMiddleware(chain...)
+		r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), handler)
+		testutil.Run(t, r)
+		return s
+	}
 
-	r, err = message.NewRouter(message.RouterConfig{}, nil)
-	require.NoError(t, err)
-	s = &source{out: make(chan *message.Message)}
-	r.AddMiddleware(append(b.chain(), outbox)...)
-	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), wm.Timeout(wait)(returns)) // Timeout leaves a canceled context on the message
-	testutil.Run(t, r)
+	t.Run("output needs a topic", func(t *testing.T) {
+		require.ErrorIs(t, call(t, b.withInbox(outbox(returns)), "m"), middleware.ErrNoPublishTopic)
 
-	stage.err = errPlanned
-	require.False(t, s.deliver(t, "m", ""), "what cannot be staged must not be committed")
+		require.Zero(t, stage.calls)
+		b.requireEffects(t)
+	})
 
-	stage.err = nil
-	require.True(t, s.deliver(t, "m", ""))
-	require.True(t, s.deliver(t, "m", ""))
-	require.Equal(t, []string{"published/1", "published/2"}, stage.staged, "and once only")
-	require.Equal(t, []string{"m"}, b.column(t, `SELECT message_id FROM inbox_messages WHERE message_id = 'm'`))
+	t.Run("the outbox fails outside the transaction", func(t *testing.T) {
+		s := run(t, returns, b.chain(outbox))
 
-	stage.calls = 0
-	require.Equal(t, errPlanned, call(t, b.once(outbox(func(*message.Message) ([]*message.Message, error) {
-		return []*message.Message{message.NewMessage("3", nil)}, errPlanned
-	})), "failed"))
+		s.requireNacked(t, "outside", "enqueued without a transaction")
+	})
 
-	require.NoError(t, call(t, b.once(outbox(nothing(effect))), "silent"))
-	require.Zero(t, stage.calls, "a failed handler has nothing to say, a silent one neither")
+	t.Run("output is committed with the inbox row", func(t *testing.T) {
+		// Timeout leaves a canceled context on the message.
+		s := run(t, wm.Timeout(longWait)(returns), append(b.chain(), outbox))
+
+		stage.err = errPlanned
+		s.requireNacked(t, "m", "work whose output cannot be enqueued must not be committed")
+
+		stage.err = nil
+		s.requireAcked(t, "m")
+		s.requireAcked(t, "m")
+
+		require.Equal(t, []string{"published/1", "published/2"}, stage.staged, "each message once")
+		require.Equal(t, []string{"m"}, b.column(t, `SELECT message_id FROM inbox_messages WHERE message_id = 'm'`))
+	})
+
+	t.Run("a handler that fails or has no output enqueues nothing", func(t *testing.T) {
+		stage.calls = 0
+		fails := func(*message.Message) ([]*message.Message, error) {
+			return []*message.Message{message.NewMessage("3", nil)}, errPlanned
+		}
+
+		require.Equal(t, errPlanned, call(t, b.withInbox(outbox(fails)), "failed"))
+		require.NoError(t, call(t, b.withInbox(outbox(withoutOutput(writeEffect))), "silent"))
+
+		require.Zero(t, stage.calls)
+	})
 }
 
-// stager is an outbox that records enqueued messages. It fails outside a transaction.
-type stager struct {
+// recordingOutbox is an outbox that records enqueued messages. It fails outside a transaction.
+type recordingOutbox struct {
 	err    error
 	calls  int
 	staged []string
 }
 
-func (s *stager) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
+func (s *recordingOutbox) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
 	s.calls++
 	if _, err := uow.Tx[*sql.Tx](ctx); err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
