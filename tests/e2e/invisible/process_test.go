@@ -2,7 +2,6 @@ package invisible_test
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -80,17 +80,14 @@ func startProcess(app *application, q *queue, d deployment) (*process, error) {
 		r.AddHandler(name, topic, source, "receipts", nil, app.handle)
 	}
 
-	done := make(chan error, 1)
-	go func() { done <- r.Run(context.Background()) }()
-	p.stop = sync.OnceValue(func() error { return errors.Join(r.Close(), <-done) })
-
-	select {
-	case <-r.Running():
-		time.Sleep(time.Microsecond) // the schedule starts before the clock can jump
-		return p, nil
-	case err := <-done:
-		return nil, errors.Join(errors.New("the router did not start"), err)
+	running, err := testutil.Start(context.Background(), r)
+	if err != nil {
+		return nil, err
 	}
+	p.stop = sync.OnceValue(running.Close)
+
+	time.Sleep(time.Microsecond) // the schedule starts before the clock can jump
+	return p, nil
 }
 
 func newSubscriber(c config, q *queue, d deployment) message.Subscriber {

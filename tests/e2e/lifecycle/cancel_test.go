@@ -54,7 +54,7 @@ func (m *model) checkDueTimes(runs []run) error {
 // findings returns what Find reports about a message, once it is not claimed. A blocked message can remain claimed for a moment
 // after the failure of its predecessor.
 func (m *machine) findings(r *record) (found []inbox.Finding) {
-	m.eventually(func() (err error) {
+	m.await("the end of the claim of "+r.id, func() (err error) {
 		found, err = m.sys.inbox.Find(m.ctx, inboxstore.Lookup{Consumer: m.cfg.consumer(r.topic), MessageID: r.id})
 		if slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateRunning }) {
 			return fmt.Errorf("stuck: %s is still running", r.id)

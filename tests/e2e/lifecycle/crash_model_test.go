@@ -338,7 +338,7 @@ func (m *crashMachine) compare(t *rapid.T, results map[string]runResult) {
 	}).AddMiddleware(wm.NewIgnoreErrors([]error{errIgnored}).Middleware)
 
 	sys := newSystem(&config{}, m.db)
-	require.NoError(t, sys.launch(r.Run, r.Running()))
+	require.NoError(t, sys.launch(r))
 	defer func() { require.NoError(t, sys.stop()) }()
 
 	m.await(t)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -145,13 +146,7 @@ func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 	require.NoError(t, err)
 
 	next := func() *message.Message {
-		select {
-		case msg := <-deliveries:
-			return msg
-		case <-time.After(*timeout):
-			require.FailNow(t, "no message was delivered")
-			return nil
-		}
+		return testutil.Receive(t, "a delivery", deliveries, testutil.Within(*timeout))
 	}
 
 	first := next()
@@ -201,10 +196,16 @@ func runUntilCrash(t *testing.T, dsn, name string) {
 
 func runUntilFinished(t *testing.T, db *database, r *router.Router) {
 	sys := newSystem(&config{}, db)
-	require.NoError(t, sys.launch(r.Run, r.Running()))
-	assert.Eventually(t, func() bool {
-		var unfinished int
-		return db.Get(&unfinished, "SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL") == nil && unfinished == 0
-	}, *timeout, 20*time.Millisecond)
+	require.NoError(t, sys.launch(r))
+
+	assert.NoError(t, testutil.Poll("all stored messages to finish", func() error {
+		var unfinished []string
+		err := db.Select(&unfinished, "SELECT message_id FROM inbox_stored WHERE finished_at IS NULL")
+		if len(unfinished) > 0 {
+			return fmt.Errorf("%q are unfinished", unfinished)
+		}
+		return err
+	}, testutil.Within(*timeout)))
+
 	require.NoError(t, sys.stop())
 }

@@ -133,7 +133,7 @@ func startPayment(t *rapid.T, db *database, maxAttempts int) *payment {
 	}
 
 	sys := newSystem(&config{}, db)
-	require.NoError(t, sys.launch(r.Run, r.Running()))
+	require.NoError(t, sys.launch(r))
 	t.Cleanup(func() { require.NoError(t, sys.stop()) })
 
 	return p

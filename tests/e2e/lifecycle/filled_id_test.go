@@ -215,7 +215,7 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 		r.AddConsumerHandler("billing", "orders", source, func(msg *message.Message) error { return m.handle(msg.Context(), msg) })
 	}
 
-	require.NoError(t, m.sys.launch(r.Run, r.Running()))
+	require.NoError(t, m.sys.launch(r))
 }
 
 func (m *fillMachine) handle(ctx context.Context, msg *message.Message) error {

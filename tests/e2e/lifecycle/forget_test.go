@@ -78,7 +78,7 @@ func (m *machine) forget(t *rapid.T) call {
 		}
 
 		for _, name := range names {
-			m.eventually(func() error { // a lease can outlast its process
+			m.await("ForgetProcessed to succeed for "+name, func() error { // a lease can outlast its process
 				n, err := m.sys.inbox.ForgetProcessed(m.ctx, name, nil)
 				m.counts["forgotten messages"] += int(n)
 				return err

@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
@@ -91,18 +93,21 @@ func (b *keyedRabbitMQ) subscriber(s *keyedSystem, replica int) (message.Subscri
 // awaitStopped waits until the broker has removed the consumers of a stopped sole replica.
 // Without a single active consumer, the order holds only if the next process starts afterward.
 func (b *keyedRabbitMQ) awaitStopped(s *keyedSystem) error {
-	for deadline := time.Now().Add(*timeout); s.cfg.Replicas == 1; time.Sleep(time.Millisecond) {
-		queue, err := b.channel.QueueDeclarePassive(s.queue, true, false, false, false, nil)
-		if err != nil || queue.Consumers == 0 {
-			return err
-		}
-
-		if time.Now().After(deadline) {
-			return errors.New("the broker keeps the consumer of a stopped replica")
-		}
+	if s.cfg.Replicas != 1 {
+		return nil
 	}
 
-	return nil
+	var queryErr error // ends the wait, because it closes the channel
+	err := testutil.Poll("the broker to remove the consumers of a stopped replica", func() error {
+		queue, err := b.channel.QueueDeclarePassive(s.queue, true, false, false, false, nil)
+		queryErr = err
+		if err == nil && queue.Consumers > 0 {
+			return fmt.Errorf("the queue has %d consumers", queue.Consumers)
+		}
+		return nil
+	}, testutil.Within(*timeout))
+
+	return errors.Join(queryErr, err)
 }
 
 // reconnect cuts a replica's broker connection. Its handlers keep running while their messages are redelivered.

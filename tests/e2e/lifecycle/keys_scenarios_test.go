@@ -1,9 +1,9 @@
 package lifecycle_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -26,7 +26,8 @@ func startKeyedScenario(t *testing.T, engine string, cfg keyedConfig) (*keyedSys
 		require.NoError(t, s.publish(n, []int{0, 0, 0}))
 	}
 
-	require.Eventually(t, func() bool { return len(s.app.running()) == 1 }, *timeout, time.Millisecond)
+	running := func() int { return len(s.app.running()) }
+	testutil.EventuallyEqual(t, "one running handler", 1, running, testutil.Within(*timeout))
 	return s, s.app.running()[0]
 }
 
@@ -35,18 +36,29 @@ func (s *keyedSystem) rabbitMQ() *keyedRabbitMQ { return s.broker.(*keyedRabbitM
 // requireEffects waits for the last of the expected effects, and then compares all of them.
 func (s *keyedSystem) requireEffects(t *testing.T, want ...int) {
 	var got []int
-	require.Eventually(t, func() bool {
+	last := want[len(want)-1]
+	testutil.EventuallyNoError(t, fmt.Sprint("the effect of message ", last), func() error {
 		got = nil
-		return s.db.Select(&got, "SELECT run FROM effects") == nil && slices.Contains(got, want[len(want)-1])
-	}, *timeout, 5*time.Millisecond)
+		if err := s.db.Select(&got, "SELECT run FROM effects"); err != nil {
+			return err
+		}
+		if !slices.Contains(got, last) {
+			return fmt.Errorf("the effects are %v", got)
+		}
+		return nil
+	}, testutil.Within(*timeout))
+
 	require.ElementsMatch(t, want, got)
 }
 
 func (s *keyedSystem) awaitReady(t *testing.T, n int) {
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, fmt.Sprint(n, " ready messages in the queue"), func() error {
 		queue, err := s.rabbitMQ().channel.QueueDeclarePassive(s.queue, true, false, false, false, nil)
-		return err == nil && queue.Messages == n
-	}, *timeout, 5*time.Millisecond)
+		if err == nil && queue.Messages != n {
+			return fmt.Errorf("%d are ready", queue.Messages)
+		}
+		return err
+	}, testutil.Within(*timeout))
 }
 
 func TestB15_DeadMessageWithALostAckRunsOnlyIfReplayed(t *testing.T) {

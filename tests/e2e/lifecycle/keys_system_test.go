@@ -144,7 +144,7 @@ func (s *keyedSystem) startReplica(replica int) error {
 	}
 
 	s.app.releaseReplica(replica, "")
-	return s.replicas[replica].launch(r.Run, r.Running())
+	return s.replicas[replica].launch(r)
 }
 
 // stopReplica shuts a replica down gracefully. It calls meanwhile during the shutdown, and then ends the handlers with v.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -220,7 +219,7 @@ func (m *keyedMachine) drain() {
 	m.logf("let all handlers succeed")
 	m.sys.app.releaseAll()
 
-	m.await(func(open []int) error {
+	m.await("all messages to finish", func(open []int) error {
 		if len(open) > 0 {
 			return fmt.Errorf("lost: messages %v are neither processed nor dead", open)
 		}
@@ -230,7 +229,7 @@ func (m *keyedMachine) drain() {
 
 // settle waits until the handlers that must run are running.
 func (m *keyedMachine) settle() {
-	m.await(func(open []int) error {
+	m.await("the handlers that must run", func(open []int) error {
 		if m.paused || len(open) == 0 {
 			return nil
 		}
@@ -268,21 +267,14 @@ func (m *keyedMachine) expectsAllKeys(open []int, running []*keyedRun) bool {
 }
 
 // await polls until check accepts the unfinished messages. A reordered or doubled message fails the test immediately.
-func (m *keyedMachine) await(check func(open []int) error) {
-	deadline := time.Now().Add(*timeout)
-	for interval := time.Millisecond; ; interval = min(2*interval, 50*time.Millisecond) {
-		expired := time.Now().After(deadline)
+func (m *keyedMachine) await(what string, check func(open []int) error) {
+	m.must(testutil.Poll(what, func() error {
 		open, err := m.unfinished()
 		m.must(err)
 		m.must(m.sys.app.violation())
 
-		if err := check(open); err == nil || expired {
-			m.must(err)
-			return
-		}
-
-		time.Sleep(interval)
-	}
+		return check(open)
+	}, testutil.Within(*timeout)))
 }
 
 // unfinished returns the messages that are neither processed nor dead.

@@ -111,7 +111,7 @@ func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult,
 
 	sys := newSystem(&config{}, db)
 	ctx := t.Context()
-	require.NoError(t, sys.launch(r.Run, r.Running()))
+	require.NoError(t, sys.launch(r))
 
 	assert.EventuallyWithT(t, func(t *assert.CollectT) {
 		found, err := db.inbox.Find(ctx, inbox.Lookup{Consumer: "billing", MessageID: "m"})

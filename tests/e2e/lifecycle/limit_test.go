@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // oneInFlight declares an in-flight limit of one message.
@@ -73,11 +75,10 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 
 		result, err := func() (result inbox.ChangeResult, _ error) {
 			defer close(g.open)
-			select {
-			case <-g.reached:
-			case <-time.After(*timeout): // the ack comes first if the message is stored behind a paused backlog
-				m.must(fmt.Errorf("stuck: %s has not reached the middleware", busy.id))
-			}
+
+			// The ack comes first if the message is stored behind a paused backlog.
+			history := testutil.Showing(func() string { return strings.Join(m.history, "\n") + "\n" + m.outcome() })
+			testutil.Receive(m.t, busy.id+" to reach the middleware", g.reached, testutil.Within(*timeout), history)
 
 			m.must(accept())
 			m.awaitClaim(r)
@@ -109,7 +110,7 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 
 // awaitClaim waits until the subscriber has claimed a message, and then lets the delivery reach the in-flight limit.
 func (m *machine) awaitClaim(r *record) {
-	m.eventually(func() error {
+	m.await("the claim of "+r.id, func() error {
 		found, err := m.sys.inbox.Find(m.ctx, inbox.Lookup{Consumer: m.cfg.consumer(r.topic), MessageID: r.id})
 		if err == nil && !slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateRunning }) {
 			return fmt.Errorf("stuck: %s is not claimed", r.id)

@@ -5,9 +5,10 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // machine applies each operation to both the system and the model.
@@ -91,23 +92,15 @@ func (m *machine) must(err error) {
 	}
 }
 
-// eventually polls until check succeeds, and fails with its last error after the timeout.
-func (m *machine) eventually(check func() error) {
-	deadline := time.Now().Add(*timeout)
-	for interval := 100 * time.Microsecond; ; interval = min(2*interval, 20*time.Millisecond) {
-		expired := time.Now().After(deadline)
-		if err := check(); err == nil || expired {
-			m.must(err)
-			return
-		}
-		time.Sleep(interval)
-	}
+// await waits until check succeeds. A failure shows the history of the sequence.
+func (m *machine) await(what string, check func() error) {
+	m.must(testutil.Poll(what, check, testutil.Within(*timeout)))
 }
 
 // settle ends a step: it waits until the system is idle and checks all invariants.
 func (m *machine) settle() {
 	before := m.last
-	m.eventually(func() error {
+	m.await("the system to become idle", func() error {
 		waitAtMost(func() bool { return m.sys.app.active.Load() == 0 }) // a snapshot is expensive
 		snap, err := m.sys.observe(m.ctx, m.cfg, m.model.records)
 		m.must(err)

@@ -327,7 +327,7 @@ func (m *machine) purge(t *rapid.T) call {
 }
 
 func (m *machine) awaitEmptyOutbox() {
-	m.eventually(func() error {
+	m.await("an empty outbox", func() error {
 		stats, err := m.sys.outbox.Stats(m.ctx)
 		if stats.Pending+stats.Leased+stats.Dead > 0 {
 			return fmt.Errorf("output: the outbox is not empty: %+v", stats)

@@ -112,7 +112,7 @@ func (m *controlledOutbox) returnFromHandler(topic string, publisher message.Pub
 	})
 
 	var sys system
-	if err = sys.launch(r.Run, r.Running()); err == nil {
+	if err = sys.launch(r); err == nil {
 		err = source.deliver(message.NewMessage("command", nil), false)
 	}
 

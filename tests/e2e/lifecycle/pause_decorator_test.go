@@ -40,7 +40,7 @@ func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 		})
 
 		var sys system
-		require.NoError(t, sys.launch(r.Run, r.Running()))
+		require.NoError(t, sys.launch(r))
 		defer func() { require.NoError(t, sys.stop()) }()
 
 		wait := background(func() error { return source.deliver(event{id: "m1", body: "text"}.forAccept(true), false) })

@@ -142,7 +142,7 @@ func (m *rejectMachine) restart(t *rapid.T) {
 	m.subscriber.Ordered = router.Off
 	m.subscriber.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "acme", string(msg.Payload) }
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, m.subscriber), m.handle)
-	require.NoError(t, m.sys.launch(r.Run, r.Running()))
+	require.NoError(t, m.sys.launch(r))
 }
 
 func (m *rejectMachine) has(result string) bool {

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -131,7 +132,7 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 		r.AddConsumerHandler("billing", "orders", router.Configure(source, cfg), handle)
 	}
 
-	require.NoError(t, sys.launch(r.Run, r.Running()))
+	require.NoError(t, sys.launch(r))
 	defer func() { require.NoError(t, sys.stop()) }()
 
 	deliver := func(id, payload string) {
@@ -178,7 +179,7 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 			return message.Messages{message.NewMessage(watermill.NewUUID(), nil)}, nil
 		})
 
-	require.NoError(t, sys.launch(r.Run, r.Running()))
+	require.NoError(t, sys.launch(r))
 	defer func() { require.NoError(t, sys.stop()) }()
 
 	require.NoError(t, source.deliver(message.NewMessage("id", []byte("first")), false))
@@ -199,10 +200,13 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 	exec("UPDATE inbox_stored SET last_error = 'locked'" + where)
 	close(proceed)
 
-	assert.Eventually(t, func() bool {
-		_, err := db.Exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE NOWAIT")
-		return err != nil // the delivery has locked its inbox row, and needs the dead row next
-	}, *timeout, time.Millisecond)
+	// Once the delivery has locked its inbox row, it needs the dead row.
+	assert.NoError(t, testutil.Poll("the delivery to lock its inbox row", func() error {
+		if _, err := db.Exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE NOWAIT"); err == nil {
+			return errors.New("the row is not locked")
+		}
+		return nil
+	}, testutil.Within(*timeout), testutil.Every(time.Millisecond)))
 
 	exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE")
 	require.NoError(t, rival.Rollback())
@@ -244,7 +248,7 @@ func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
 				}
 			})
 
-			require.NoError(t, sys.launch(r.Run, r.Running()))
+			require.NoError(t, sys.launch(r))
 			defer func() { require.NoError(t, sys.stop()) }()
 
 			deliver("first")

@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
@@ -69,14 +71,23 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 				require.NoError(t, err)
 			}
 
-			require.Eventually(t, func() bool {
-				var busy bool
-				err := db.Get(&busy, `SELECT count(*) > 0 FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro())
-				return err == nil && !busy
-			}, *timeout, time.Millisecond)
+			testutil.EventuallyNoError(t, "the due messages to finish", func() error {
+				const query = "SELECT message_id FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?"
+				var due []string
+				err := db.Select(&due, query, time.Now().Add(time.Minute).UnixMicro())
+				if len(due) > 0 {
+					return fmt.Errorf("%q are due", due)
+				}
+				return err
+			}, testutil.Within(*timeout))
 
 			rows = listPayloads(t, db.inbox)
-			require.Eventually(t, func() bool { return m.accountsFor(owed, rows) }, *timeout, time.Millisecond, "sent %v, listed %v", owed, rows)
+			testutil.EventuallyNoError(t, "each payload to be listed, or committed once", func() error {
+				if !m.accountsFor(owed, rows) {
+					return fmt.Errorf("sent %v, listed %v", owed, rows)
+				}
+				return nil
+			}, testutil.Within(*timeout))
 		}
 	})
 }

@@ -58,7 +58,7 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 	})
 
 	var sys system
-	require.NoError(t, sys.launch(r.Run, r.Running()))
+	require.NoError(t, sys.launch(r))
 	defer func() { require.NoError(t, sys.stop()) }()
 
 	sent := map[int]bool{}

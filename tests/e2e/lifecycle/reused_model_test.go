@@ -145,7 +145,7 @@ func (m *reuseMachine) restart(t *rapid.T) {
 
 	m.subscriber.Ordered = router.Off
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, m.subscriber), m.handle)
-	require.NoError(t, m.sys.launch(r.Run, r.Running()))
+	require.NoError(t, m.sys.launch(r))
 }
 
 func (m *reuseMachine) record(list *[]string, text string) {

@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -44,14 +46,6 @@ func (m *fillMachine) stopAt(point string) (arrived <-chan struct{}, resume func
 	}
 
 	return waiting, sync.OnceFunc(func() { close(resumed) })
-}
-
-func requireSignal(t *testing.T, signal <-chan struct{}) {
-	select {
-	case <-signal:
-	case <-time.After(*timeout):
-		require.FailNow(t, "the run has not reached the expected point")
-	}
 }
 
 // The library observes the same calls as for a message whose second part was never passed on. It must ack
@@ -124,7 +118,7 @@ func TestA27_StrictKeepsAnAcceptedMessageAtShutdown(t *testing.T) {
 		resume()
 
 		m.accept(t, "a", "shutdown")
-		requireSignal(t, arrived)
+		testutil.Receive(t, "the run to reach its stop", arrived, testutil.Within(*timeout))
 
 		_ = m.sys.stop() // reports the timeout
 		m.prepare("a", "")
@@ -151,11 +145,14 @@ func TestA19_OutageBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
 	defer resume()
 
 	m.accept(t, "a", "after")
-	requireSignal(t, arrived)
+	testutil.Receive(t, "the run to reach its stop", arrived, testutil.Within(*timeout))
 
 	m.sys.db.proxy.Cut()
 	resume()
-	require.Eventually(t, func() bool { return hasError(logger, "database_unavailable") }, *timeout, time.Millisecond)
+
+	logged := func() bool { return hasError(logger, "database_unavailable") }
+	errorLog := testutil.Showing(func() string { return fmt.Sprint(logger.Captured()[watermill.ErrorLogLevel]) })
+	testutil.Eventually(t, "the log event database_unavailable", logged, testutil.Within(*timeout), errorLog)
 
 	m.sys.db.proxy.Restore(t)
 	m.check(t)
@@ -352,7 +349,7 @@ func (m *fillMachine) crashAt(t *testing.T, event, point string) {
 	defer resume()
 
 	m.accept(t, event, "")
-	requireSignal(t, arrived) // the database is now in the same state as after a crash
+	testutil.Receive(t, "the run to reach its stop", arrived, testutil.Within(*timeout)) // the database is now in the same state as after a crash
 
 	waiting, err := m.sys.sql.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -383,7 +380,7 @@ func TestF5_ErasedMessageLeavesNoRemainder(t *testing.T) {
 				defer resume()
 
 				m.accept(t, "b", point)
-				requireSignal(t, arrived)
+				testutil.Receive(t, "the run to reach its stop", arrived, testutil.Within(*timeout))
 
 				_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "delivered-b"})
 				require.NoError(t, err)

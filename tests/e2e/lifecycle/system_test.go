@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -120,23 +121,32 @@ func (s *system) stop() (err error) {
 	return err
 }
 
-// launch runs a component until stop is called. It waits for running, unless that is nil.
-func (s *system) launch(run func(context.Context) error, running <-chan struct{}) error {
+// launch runs a router until stop cancels its context.
+func (s *system) launch(r testutil.Router) error {
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { defer close(done); done <- run(ctx) }()
-	s.stops = append(s.stops, func() error { cancel(); return <-done })
-
-	if running == nil {
-		return nil
+	running, err := testutil.Start(ctx, r)
+	if err != nil {
+		cancel()
+		return err
 	}
 
-	select {
-	case <-running:
-		return nil
-	case err := <-done:
-		return errors.Join(errors.New("the router did not start"), err)
-	}
+	s.stops = append(s.stops, func() error {
+		cancel()
+		return running.Wait()
+	})
+	return nil
+}
+
+// launchForwarder runs a forwarder until stop cancels its context.
+func (s *system) launchForwarder(forwarder *outboxstore.Forwarder) {
+	ctx, cancel := context.WithCancel(context.Background())
+	result := make(chan error, 1)
+	go func() { result <- forwarder.Run(ctx) }()
+
+	s.stops = append(s.stops, func() error {
+		cancel()
+		return <-result
+	})
 }
 
 func (s *system) identity() (c middleware.InboxConfig) {
@@ -204,7 +214,7 @@ func (s *system) startRouter(topics []string) error {
 		}
 	}
 
-	return s.launch(r.Run, r.Running())
+	return s.launch(r)
 }
 
 func (s *system) addHandler(r *router.Router, topic string) (err error) {
@@ -319,7 +329,7 @@ func (s *system) startChain() error {
 		r.AddHandler(topic+"_stored", topic, stored, outputTopic, &fake.Publisher{}, s.app.handler(topic))
 	}
 
-	err = s.launch(r.Run, r.Running())
+	err = s.launch(r)
 	s.stops = append(s.stops, closers...) // Watermill's router does not wait for its subscribers to close
 
 	if err != nil || !s.cfg.Output {
@@ -331,7 +341,8 @@ func (s *system) startChain() error {
 		return err
 	}
 
-	return s.launch(forwarder.Run, nil)
+	s.launchForwarder(forwarder)
+	return nil
 }
 
 // storesEncoded reports whether accepted and edited payloads pass through the decorator.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -92,7 +93,7 @@ func (s *intakeSystem) launchIntakes() error {
 		r.AddConsumerHandler(name, name, configureIntake(s.brokers[name], s.cfg.Intake), s.intakeHandler())
 	}
 
-	return s.intakes.launch(r.Run, r.Running())
+	return s.intakes.launch(r)
 }
 
 var intakeModes = []string{"transactional", "shared", "leased"}
@@ -123,7 +124,7 @@ func (s *intakeSystem) runTarget() error {
 	r.AddConsumerHandler(throttledConsumer, throttledConsumer, router.Configure(sub, router.SubscriberConfig{Mode: s.cfg.Mode}), s.handle).
 		AddMiddleware(wm.NewIgnoreErrors([]error{errIgnored}).Middleware)
 	var process system
-	return errors.Join(process.launch(r.Run, r.Running()), s.awaitIdle(throttledConsumer), process.stop())
+	return errors.Join(process.launch(r), s.awaitIdle(throttledConsumer), process.stop())
 }
 
 func (c command) message() *message.Message {
@@ -200,17 +201,19 @@ func (s *intakeSystem) sqlTime(offset time.Duration) any {
 // awaitIdle waits until the consumers have no due or running message.
 func (s *intakeSystem) awaitIdle(consumers ...string) error {
 	query := s.db.Rebind("SELECT consumer FROM inbox_stored WHERE state = 'leased' OR state = 'accepted' AND due_at < ?")
-	for deadline := time.Now().Add(*timeout); ; time.Sleep(time.Millisecond) {
-		var busy []string
-		err := s.db.Select(&busy, query, s.sqlTime(time.Minute))
-		if err != nil || !slices.ContainsFunc(busy, func(queue string) bool { return slices.Contains(consumers, rowformat.Consumer(queue)) }) {
-			return err
-		}
+	isAwaited := func(queue string) bool { return slices.Contains(consumers, rowformat.Consumer(queue)) }
 
-		if time.Now().After(deadline) {
+	var queryErr error // ends the wait
+	err := testutil.Poll(fmt.Sprintf("%q to become idle", consumers), func() error {
+		var busy []string
+		queryErr = s.db.Select(&busy, query, s.sqlTime(time.Minute))
+		if queryErr == nil && slices.ContainsFunc(busy, isAwaited) {
 			return fmt.Errorf("stuck: %q have due messages", busy)
 		}
-	}
+		return nil
+	}, testutil.Within(*timeout))
+
+	return errors.Join(queryErr, err)
 }
 
 // seq returns the row number of r.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
@@ -32,13 +33,17 @@ func TestThrottleModelFailsWithoutClaimLock(t *testing.T) {
 			require.NoError(t, runThrottled(t.Context(), db, cfg, step), "with the lock")
 
 			var found error
-			for deadline := time.Now().Add(*timeout); !errors.Is(found, errOverRunning) || !errors.Is(found, errOverRate); { // until claims overlap
-				require.True(t, time.Now().Before(deadline), "the model must report both limits, but found: %v", found)
+			testutil.EventuallyNoError(t, "overlapping claims to exceed both limits", func() error {
 				require.NoError(t, db.Clear())
 				_, err := db.Exec("INSERT INTO inbox_stored_throttles (consumer) VALUES ('" + throttledConsumer + "')")
 				require.NoError(t, err)
+
 				found = errors.Join(found, runThrottled(t.Context(), &unlocked, cfg, step))
-			}
+				if !errors.Is(found, errOverRunning) || !errors.Is(found, errOverRate) {
+					return errors.Join(errors.New("the model has not reported both limits"), found)
+				}
+				return nil
+			}, testutil.Within(*timeout))
 		})
 	}
 }

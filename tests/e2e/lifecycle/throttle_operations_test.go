@@ -236,7 +236,7 @@ func (s *throttleSystem) eraseUnfinished(step throttleStep) error {
 
 func (s *throttleSystem) eraseRunning(step throttleStep) error {
 	running := func(j *job) bool { return j.running }
-	if err := s.await(func() bool { return len(s.where(running)) > 0 }); err != nil {
+	if err := s.await("a running handler", func() bool { return len(s.where(running)) > 0 }); err != nil {
 		return err
 	}
 	return s.erase(step, inbox.Erasure{MessageID: s.target(step, running).id})

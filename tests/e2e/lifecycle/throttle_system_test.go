@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -135,7 +136,7 @@ func (s *throttleSystem) launch(replica *throttleReplica) error {
 	var process system
 	replica.stop = process.stop
 
-	return process.launch(r.Run, r.Running())
+	return process.launch(r)
 }
 
 func (s *throttleSystem) describe(e *outboxstore.Envelope) error {
@@ -172,8 +173,8 @@ func (s *throttleSystem) handle(msg *message.Message) error {
 }
 
 // await polls the locked model until done is true, or no message can start.
-func (s *throttleSystem) await(done func() bool) error {
-	for deadline := time.Now().Add(*timeout); ; time.Sleep(time.Millisecond) {
+func (s *throttleSystem) await(what string, done func() bool) error {
+	return testutil.Poll(what, func() error {
 		var active []*job
 		s.locked(func() {
 			if !done() {
@@ -181,18 +182,16 @@ func (s *throttleSystem) await(done func() bool) error {
 			}
 		})
 
-		if len(active) == 0 {
-			return nil
-		}
-		if time.Now().After(deadline) {
+		if len(active) > 0 {
 			return fmt.Errorf("stuck: %v can start", active)
 		}
-	}
+		return nil
+	}, testutil.Within(*timeout), testutil.Every(time.Millisecond)) // a handler runs for only milliseconds
 }
 
 func (s *throttleSystem) awaitStarts(n int) error {
 	s.locked(func() { n += s.starts })
-	return s.await(func() bool { return s.starts >= n })
+	return s.await("further handlers to start", func() bool { return s.starts >= n })
 }
 
 func (s *throttleSystem) isStoredAs(j *job, state inbox.State) (bool, error) {

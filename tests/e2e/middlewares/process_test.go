@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -25,13 +26,6 @@ const (
 )
 
 var backoff = []time.Duration{retryDelay, retryDelay}
-
-// runner is a router of Watermill or of package router.
-type runner interface {
-	Run(context.Context) error
-	Running() chan struct{}
-	Close() error
-}
 
 // startProcess runs a new router with new middlewares.
 func startProcess(app *application, s store, q *queue) (stop func() error, err error) {
@@ -47,19 +41,16 @@ func startProcess(app *application, s store, q *queue) (stop func() error, err e
 		return nil, err
 	}
 
-	done := make(chan error, 1)
-	go func() { done <- r.Run(context.Background()) }()
-
-	select {
-	case <-r.Running():
-		time.Sleep(time.Millisecond) // the startup checks finish
-		return sync.OnceValue(func() error { return errors.Join(r.Close(), <-done, source.Close()) }), nil
-	case err := <-done:
-		return nil, errors.Join(errors.New("the router did not start"), err)
+	running, err := testutil.Start(context.Background(), r)
+	if err != nil {
+		return nil, err
 	}
+
+	time.Sleep(time.Millisecond) // the startup checks finish
+	return sync.OnceValue(func() error { return errors.Join(running.Close(), source.Close()) }), nil
 }
 
-func newRouter(app *application, s store, source message.Subscriber) (runner, error) {
+func newRouter(app *application, s store, source message.Subscriber) (testutil.Router, error) {
 	cfg := router.Config{
 		Inbox: s, Strict: app.Strict, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Retry:          router.Retry{Tries: app.Tries, Pauses: backoff},
@@ -88,7 +79,7 @@ func newRouter(app *application, s store, source message.Subscriber) (runner, er
 	return r, nil
 }
 
-func newChain(app *application, s store, source message.Subscriber) (runner, error) {
+func newChain(app *application, s store, source message.Subscriber) (testutil.Router, error) {
 	cfg := middleware.ChainConfig{
 		InboxConfig: middleware.InboxConfig{IdempotencyKey: app.idempotencyKey(), Logger: watermill.NopLogger{}},
 		Inbox:       s, Application: app.observedStack(),

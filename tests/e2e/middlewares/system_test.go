@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // system executes a sequence, as the producer and the operator.
@@ -168,20 +169,20 @@ func (s *system) finish() {
 
 // drain waits until every message is acked, and is finished or dead.
 func (s *system) drain() {
-	for deadline := time.Now().Add(30 * time.Minute); ; time.Sleep(poll) {
+	endOfHistory := testutil.Showing(func() string {
+		h := s.app.history()
+		return fmt.Sprintf("end of the history:\n%s", h[max(0, len(h)-20):])
+	})
+
+	testutil.EventuallyNoError(s.t, "every message to finish", func() error {
 		unacked := s.queue.len()
 		stored, err := s.store.Stored(s.ctx, consumer)
 		require.NoError(s.t, err)
 		s.listDead()
 
-		if unacked == 0 && stored.Accepted+stored.Leased+stored.Waiting == 0 {
-			return
+		if unacked > 0 || stored.Accepted+stored.Leased+stored.Waiting > 0 {
+			return fmt.Errorf("%d unacked, stored %+v", unacked, stored)
 		}
-
-		if time.Now().After(deadline) {
-			h := s.app.history()
-			s.t.Logf("%d unacked, stored %+v, end of the history:\n%s", unacked, stored, h[max(0, len(h)-20):])
-			s.t.Fatal("every message must finish")
-		}
-	}
+		return nil
+	}, testutil.Within(30*time.Minute), testutil.Every(poll), endOfHistory)
 }

@@ -15,15 +15,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 const (
-	patience = time.Minute
-	moment   = 100 * time.Millisecond
-	backoff  = time.Hour // retries run only when a story asks for them
+	queryTimeout = time.Minute
+	moment       = 100 * time.Millisecond
+	backoff      = time.Hour // retries run only when a story asks for them
 )
 
 // A cell runs one scenario on one path in one mode.
@@ -120,7 +121,7 @@ func (c *cell) run() bool {
 	c.path.release(c, messages...)
 
 	if c.scenario.running != nil {
-		c.await("a stalled delivery", func() bool { return len(c.stalled) > 0 })
+		testutil.Eventually(c.t, "a stalled delivery", c.hasStalled, testutil.Showing(c.activity))
 		c.scenario.running(c)
 		c.finish()
 		for _, replaced := range c.replicas[:len(c.replicas)-1] {
@@ -133,7 +134,7 @@ func (c *cell) run() bool {
 	c.step(c.scenario.then)
 	require.Equal(c.t, c.want(), c.outcome())
 
-	return tookMode && (!c.shortTimeouts || len(c.stalled) > 0)
+	return tookMode && (!c.shortTimeouts || c.hasStalled())
 }
 
 func (c *cell) checkEvidence() (tookMode bool) {
@@ -167,19 +168,22 @@ func (c *cell) orderingKey(msg *message.Message) string {
 	return c.subscriber.OrderingKey(msg)
 }
 
-func (c *cell) await(what string, done func() bool) {
-	c.t.Helper()
-	for began, delay := time.Now(), 10*time.Millisecond; !done(); delay = min(2*delay, 50*time.Millisecond) {
-		if time.Since(began) > patience {
-			c.t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(delay)
-	}
+func (c *cell) hasStalled() bool { return len(c.stalled) > 0 }
+
+// activity describes the cell for a wait that has failed.
+func (c *cell) activity() string {
+	return fmt.Sprintf("%d deliveries active, %d unacked", c.active.Load(), c.broker.unacked.Load())
 }
 
+// queryInterval limits the CPU time of waits that query the database, because many cells run together.
+const queryInterval = 20 * time.Millisecond
+
+// settle waits until no message is running, unacked or due.
 func (c *cell) settle() {
 	c.t.Helper()
-	c.await("the messages to settle", func() bool { return c.active.Load() == 0 && c.idle() && c.active.Load() == 0 })
+
+	settled := func() bool { return c.active.Load() == 0 && c.idle() && c.active.Load() == 0 }
+	testutil.Eventually(c.t, "the messages to settle", settled, testutil.Every(queryInterval), testutil.Showing(c.activity))
 }
 
 // idle reports whether no message is unacked, leased or due. It reads the table, because the store's methods give no
@@ -199,7 +203,7 @@ func (c *cell) timestamp(d time.Duration) string {
 }
 
 func (c *cell) query(statement string) (column []string) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), queryTimeout)
 	defer cancel()
 	require.NoError(c.t, sqlx.NewDb(c.db.DB, c.db.Engine).SelectContext(ctx, &column, statement), "a hung handler may hold the only connection")
 	return column

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -63,13 +62,12 @@ func (c *cell) start() {
 	require.NoError(c.t, err)
 
 	c.addHandler(r, p).AddMiddleware(c.middleware(p))
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(c.t, r, result)
+	running, err := testutil.Start(context.Background(), r)
+	require.NoError(c.t, err)
 
 	p.stop = sync.OnceFunc(func() {
-		closeErr := r.Close() // can fail if the shutdown interrupts a handler
-		if err := errors.Join(closeErr, <-result); err != nil {
+		// Close can fail if the shutdown interrupts a handler.
+		if err := running.Close(); err != nil {
 			c.t.Log("shutdown:", err)
 		}
 	})

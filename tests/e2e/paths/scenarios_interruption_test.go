@@ -11,6 +11,7 @@ import (
 	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -47,7 +48,9 @@ var interruptionScenarios = []scenario{
 		name: "A20 graceful shutdown", handler: []action{stallUnlessCanceled},
 		running: func(c *cell) {
 			go c.stop()
-			c.await("the shutdown", func() bool { return c.log.Count("info", "Closing router") == len(c.replicas) })
+			closing := func() int { return c.log.Count("info", "Closing router") }
+			testutil.EventuallyEqual(c.t, "the shutdown of every replica", len(c.replicas), closing)
+
 			time.Sleep(moment) // the handler is slow
 			c.finish()
 			c.stop()
@@ -166,7 +169,7 @@ func stallInMiddleware(err error) func(*cell) {
 }
 
 func (c *cell) awaitCancellation() {
-	c.await("the handler's cancellation", func() bool { return c.active.Load() == 0 })
+	testutil.EventuallyEqual(c.t, "the handler's cancellation", 0, c.active.Load)
 }
 
 // takeOver freezes the replica until its leases have expired, and a new replica has finished the deliveries.
@@ -183,7 +186,7 @@ func (c *cell) takeOver() {
 	c.config.Accepted.Lease = backoff
 	c.config.CloseTimeout = 0
 	c.start()
-	c.await("the takeover", c.idle)
+	testutil.Eventually(c.t, "the takeover", c.idle, testutil.Every(queryInterval), testutil.Showing(c.activity))
 }
 
 // loseConnection replaces the commit after the handler's first call with end, and then reports a broken connection.

@@ -4,13 +4,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // insertStep adds a step to a MySQL script, before the first step that contains keyword. Each step has a new snapshot, so
@@ -39,7 +39,9 @@ func (tx transaction) interleave(change, claim string, columns int, args ...any)
 
 	go func() {
 		const blocks = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
-		assert.Eventually(tx.t, func() bool { return other.QueryRow(blocks).Scan(new(int)) == nil }, time.Minute, 5*time.Millisecond, "the claim does not wait")
+		assert.NoError(tx.t, testutil.Poll("the claim to wait for the lock", func() error {
+			return other.QueryRow(blocks).Scan(new(int))
+		}))
 		committed <- other.Commit()
 	}()
 

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -305,19 +306,15 @@ func TestB4_MessageReturnsAfterItsFenceFails(t *testing.T) {
 	require.NoError(t, err)
 
 	for range 2 {
-		select {
-		case msg := <-messages:
-			key, _ := inbox.KeyFrom(msg.Context(), "c", "m")
-			err := store.UnitOfWork().Do(msg.Context(), func(ctx context.Context) error {
-				_, err := store.TryBegin(ctx, key)
-				return err
-			})
-			msg.Nack()
-			require.ErrorContains(t, err, "planned")
+		msg := testutil.Receive(t, "a delivery before the lease expires", messages)
+		key, _ := inbox.KeyFrom(msg.Context(), "c", "m")
+		err := store.UnitOfWork().Do(msg.Context(), func(ctx context.Context) error {
+			_, err := store.TryBegin(ctx, key)
+			return err
+		})
+		msg.Nack()
 
-		case <-time.After(time.Minute):
-			t.Fatal("the message waits for its lease to expire")
-		}
+		require.ErrorContains(t, err, "planned")
 	}
 }
 
