@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -27,25 +28,46 @@ var pool = harness.Pool{PostgresDriver: "postgres", Connections: 1}
 func TestMain(m *testing.M) { pool.Main(m) }
 
 const (
-	dedup, stored, failures, outbox = "inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages"
+	dedup    = "inbox_messages"
+	stored   = "inbox_stored"
+	failures = "inbox_failures"
+	outbox   = "outbox_messages"
 
 	retries = "c" + rowformat.RetrySuffix // the retry queue of c, the consumer under test
 )
 
+// The states of a deduplication record.
+const (
+	recordAccepted  = "a"
+	recordLeased    = "l"
+	recordProcessed = "p"
+)
+
 var start = time.Now()
 
+// micros returns the Unix time, in microseconds, that is a number of hours from now.
 func micros(hours int) int64 { return start.Add(time.Duration(hours) * time.Hour).UnixMicro() }
 
 // row is a row of any table. Every lease has the token "token".
 type row struct {
-	table, queue, id, state             string
-	topic, tenant, key, order, metadata string
-	seq, attempt, failures              int
-	at, until                           int // hours from now: the due or finish time, and the end of the lease
+	table       string
+	seq         int
+	queue       string // or the consumer, in a table without queues
+	id          string
+	state       string // an outbox row uses the names of inbox_stored
+	topic       string
+	tenant      string
+	key         string // the idempotency key
+	orderingKey string
+	metadata    string
+	attempt     int // the number of claims
+	failures    int
+	at          int // the due or finish time, in hours from now
+	until       int // the end of the lease, in hours from now
 }
 
 func (r row) String() string { return r.table + " " + r.queue + " " + r.id }
-func (r row) leased() bool   { return r.state == "leased" || r.state == "l" }
+func (r row) leased() bool   { return r.state == "leased" || r.state == recordLeased }
 func (r row) finished() bool { return r.state == "processed" || r.state == "dead" }
 
 type database struct {
@@ -55,7 +77,7 @@ type database struct {
 
 func borrow(t *testing.T, engine string) database {
 	db := pool.Borrow(t, engine)
-	return database{db, uow.New(db.Beginner, db.Dialect)}
+	return database{Database: db, work: uow.New(db.Beginner, db.Dialect)}
 }
 
 // onEachDatabase numbers the rows, and runs test on databases that hold them.
@@ -73,6 +95,7 @@ func onEachDatabase(t *testing.T, rows []row, test func(*testing.T, database)) {
 	}
 }
 
+// time returns the value of a time column that is a number of hours from now.
 func (d database) time(hours int) string {
 	if d.Engine == "postgres" {
 		return time.UnixMicro(micros(hours)).Format(time.RFC3339Nano)
@@ -80,59 +103,124 @@ func (d database) time(hours int) string {
 	return fmt.Sprint(micros(hours))
 }
 
-// when returns value if the condition holds, and otherwise nil.
-func when(condition bool, value any) any {
+// nullUnless returns value if the condition holds, and otherwise nil.
+func nullUnless(condition bool, value any) any {
 	if condition {
 		return value
 	}
 	return nil
 }
 
+// columnValues holds a table row by column. nil is NULL.
+type columnValues map[string]any
+
+// insert uses one statement for all rows with the same table and columns.
 func (d database) insert(t *testing.T, rows []row) {
-	inserts := map[string][]string{}
-	mysql := d.Engine == "mariadb"
-
-	add := func(table, columns string, values ...any) {
-		into := table + " (" + columns + ")"
-		tuple := fmt.Sprintf(strings.Repeat(",'%v'", len(values))[1:], values...)
-		inserts[into] = append(inserts[into], "("+strings.ReplaceAll(tuple, "'<nil>'", "NULL")+")")
-	}
-
+	tuplesByTarget := map[string][]string{}
 	for _, r := range rows {
-		columns := "message_id, tenant_id, idempotency_key, receipt, lease_until"
-		values := []any{r.id, r.tenant, when(r.key != "", r.key), when(r.leased(), "token"), when(r.leased(), d.time(r.until))}
-		switch r.table {
-		case failures:
-			add(failures, "consumer, message_id, topic, attempts, last_error, last_failed_at", r.queue, r.id, "", r.failures, "", d.time(r.at))
-			continue
-		case dedup:
-			add(dedup, columns+", consumer, state, recorded_at", append(values, r.queue, r.state, d.time(r.at))...)
-			if mysql && r.key != "" {
-				add(dedup, "consumer, message_id, state, owner", r.queue, `\0`+r.tenant+`\0`+r.key, "k", r.id)
+		for _, values := range d.tableRows(r) {
+			columns := slices.Sorted(maps.Keys(values))
+
+			var literals []string
+			for _, column := range columns {
+				literals = append(literals, literal(values[column]))
 			}
-			continue
-		case stored:
-			columns = columns + ", consumer, state"
-			values = append(values, r.queue, r.state)
-		case outbox:
-			columns = columns + ", state"
-			values = append(values, cmp.Or(map[string]string{"accepted": "pending", "processed": "forwarded"}[r.state], r.state))
-		}
 
-		if mysql {
-			columns = columns + ", lane"
-			values = append(values, when(r.order != "" && !r.finished(), r.order))
-			r.metadata = strings.ReplaceAll(r.metadata, `\`, `\\`)
+			target := r.table + " (" + strings.Join(columns, ", ") + ")"
+			tuplesByTarget[target] = append(tuplesByTarget[target], "("+strings.Join(literals, ",")+")")
 		}
-
-		add(r.table, columns+", seq, topic, ordering_key, payload, metadata, attempt, rejections, due_at, lease_owner, last_error, finished_at",
-			append(values, r.seq, r.topic, when(r.order != "", r.order), "", cmp.Or(r.metadata, "{}"), r.attempt, r.failures, d.time(r.at),
-				when(r.leased(), "owner"), when(r.state == "dead" || r.failures > 0, "failed"), when(r.finished(), d.time(r.at)))...)
 	}
 
-	for into, tuples := range inserts {
-		d.exec(t, "INSERT INTO "+into+" VALUES "+strings.Join(tuples, ","))
+	for target, tuples := range tuplesByTarget {
+		d.exec(t, "INSERT INTO "+target+" VALUES "+strings.Join(tuples, ","))
 	}
+}
+
+func literal(value any) string {
+	if value == nil {
+		return "NULL"
+	}
+	return fmt.Sprintf("'%v'", value)
+}
+
+// tableRows returns the rows with which the dialect stores r.
+func (d database) tableRows(r row) []columnValues {
+	switch r.table {
+	case failures:
+		return []columnValues{{
+			"consumer":       r.queue,
+			"message_id":     r.id,
+			"topic":          "",
+			"attempts":       r.failures,
+			"last_error":     "",
+			"last_failed_at": d.time(r.at),
+		}}
+	case dedup:
+		return d.recordRows(r)
+	default:
+		return []columnValues{d.queueRow(r)}
+	}
+}
+
+// messageColumns returns the columns that deduplication records share with the rows of queues.
+func (d database) messageColumns(r row) columnValues {
+	return columnValues{
+		"message_id":      r.id,
+		"tenant_id":       r.tenant,
+		"idempotency_key": nullUnless(r.key != "", r.key),
+		"receipt":         nullUnless(r.leased(), "token"),
+		"lease_until":     nullUnless(r.leased(), d.time(r.until)),
+	}
+}
+
+func (d database) recordRows(r row) []columnValues {
+	record := d.messageColumns(r)
+	record["consumer"] = r.queue
+	record["state"] = r.state
+	record["recorded_at"] = d.time(r.at)
+
+	if d.Engine != "mariadb" || r.key == "" {
+		return []columnValues{record}
+	}
+
+	// MySQL reserves an idempotency key with a second row.
+	keyID := `\0` + r.tenant + `\0` + r.key
+	return []columnValues{record, {"consumer": r.queue, "message_id": keyID, "state": "k", "owner": r.id}}
+}
+
+// outboxStates has the states whose names differ from those in inbox_stored.
+var outboxStates = map[string]string{"accepted": "pending", "processed": "forwarded"}
+
+func (d database) queueRow(r row) columnValues {
+	metadata := cmp.Or(r.metadata, "{}")
+	values := d.messageColumns(r)
+	maps.Copy(values, columnValues{
+		"seq":          r.seq,
+		"state":        r.state,
+		"topic":        r.topic,
+		"ordering_key": nullUnless(r.orderingKey != "", r.orderingKey),
+		"payload":      "",
+		"metadata":     metadata,
+		"attempt":      r.attempt,
+		"rejections":   r.failures,
+		"due_at":       d.time(r.at),
+		"lease_owner":  nullUnless(r.leased(), "owner"),
+		"last_error":   nullUnless(r.state == "dead" || r.failures > 0, "failed"),
+		"finished_at":  nullUnless(r.finished(), d.time(r.at)),
+	})
+
+	if r.table == outbox {
+		values["state"] = cmp.Or(outboxStates[r.state], r.state)
+	} else {
+		values["consumer"] = r.queue
+	}
+
+	if d.Engine == "mariadb" {
+		values["lane"] = nullUnless(r.orderingKey != "" && !r.finished(), r.orderingKey)
+		values["metadata"] = strings.ReplaceAll(metadata, `\`, `\\`)
+	}
+
+	return values
 }
 
 func (d database) exec(t *testing.T, query string) {
@@ -150,7 +238,8 @@ func (d database) text(t *testing.T, statement string) string {
 	}
 
 	text := load(d.Dialect)
-	require.True(t, text != "" || load(dialect.SQLite) != "" || load(dialect.Postgres) != "", "no dialect has %s", statement)
+	exists := text != "" || load(dialect.SQLite) != "" || load(dialect.Postgres) != ""
+	require.True(t, exists, "no dialect has %s", statement)
 	return text
 }
 
@@ -161,19 +250,26 @@ type transaction struct {
 	ctx context.Context
 }
 
+// try runs fn in a transaction, and rolls it back.
 func (d database) try(t *testing.T, fn func(transaction)) {
 	rollBack := errors.New("roll back")
-	require.ErrorIs(t, d.work.Do(t.Context(), func(ctx context.Context) error {
-		fn(transaction{d, t, ctx})
+	err := d.work.Do(t.Context(), func(ctx context.Context) error {
+		fn(transaction{database: d, t: t, ctx: ctx})
 		return rollBack
-	}), rollBack)
+	})
+	require.ErrorIs(t, err, rollBack)
+}
+
+// subtest is like try, in a subtest. fn reports failures to the transaction's t.
+func (d database) subtest(t *testing.T, name string, fn func(transaction)) {
+	t.Run(name, func(t *testing.T) { d.try(t, fn) })
 }
 
 // query returns the result as text. Booleans are 0 or 1, and NULL is empty.
-func (tx transaction) query(query string, columns int, args ...any) (result [][]string) {
+func (tx transaction) query(query string, columns int, values ...any) (result [][]string) {
 	conn, err := tx.work.StoreConn(tx.ctx)
 	require.NoError(tx.t, err)
-	rows, err := conn.Query(tx.ctx, query, args...)
+	rows, err := conn.Query(tx.ctx, query, values...)
 	require.NoError(tx.t, err)
 
 	require.NoError(tx.t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
@@ -197,25 +293,40 @@ func (tx transaction) query(query string, columns int, args ...any) (result [][]
 	return result
 }
 
-// run returns the result of a statement, with colons between the columns.
-func (tx transaction) run(statement string, columns int, args ...any) (result []string) {
-	if text := tx.text(tx.t, statement); text != "" {
-		for _, r := range tx.query(text, columns, args...) {
-			result = append(result, strings.Join(r, ":"))
-		}
-	}
-	return result
+// column returns the result of a query that has one column.
+func (tx transaction) column(query string) []string { return slices.Concat(tx.query(query, 1)...) }
+
+// execute runs SQL that returns no rows.
+func (tx transaction) execute(query string) { tx.query(query, 0) }
+
+// A snapshot has the content of all rows, by the result of [row.String].
+type snapshot map[string]string
+
+// committed returns a snapshot from a separate transaction.
+func (d database) committed(t *testing.T) (rows snapshot) {
+	d.try(t, func(tx transaction) { rows = tx.snapshot() })
+	return rows
 }
 
-// snapshot returns the content of all rows, by name. On MySQL, the row of an idempotency key counts as part of its message.
-func (tx transaction) snapshot() map[string]string {
-	const queued = ", message_id, state, ordering_key, due_at, lease_owner, lease_until, attempt, finished_at"
-	id := cmp.Or(map[string]string{"mariadb": "coalesce(owner,message_id)"}[tx.Engine], "message_id")
-	rows := map[string]string{}
-	for table, columns := range map[string]string{
-		dedup: "consumer, " + id + ", state, recorded_at, lease_until", failures: "consumer, message_id, attempts", stored: "consumer" + queued, outbox: "''" + queued,
-	} {
-		for _, r := range tx.query("SELECT "+columns+" FROM "+table+" ORDER BY 3", strings.Count(columns, ", ")+1) {
+func (tx transaction) snapshot() snapshot {
+	// On MySQL, the row of an idempotency key counts as part of its message.
+	recordID := "message_id"
+	if tx.Engine == "mariadb" {
+		recordID = "coalesce(owner, message_id)"
+	}
+
+	queued := []string{"message_id", "state", "ordering_key", "due_at", "lease_owner", "lease_until", "attempt", "finished_at"}
+	columnsByTable := map[string][]string{
+		dedup:    {"consumer", recordID, "state", "recorded_at", "lease_until"},
+		failures: {"consumer", "message_id", "attempts"},
+		stored:   append([]string{"consumer"}, queued...),
+		outbox:   append([]string{"''"}, queued...),
+	}
+
+	rows := snapshot{}
+	for table, columns := range columnsByTable {
+		query := "SELECT " + strings.Join(columns, ", ") + " FROM " + table + " ORDER BY 3"
+		for _, r := range tx.query(query, len(columns)) {
 			rows[row{table: table, queue: r[0], id: r[1]}.String()] += strings.Join(r, " ")
 		}
 	}
@@ -224,7 +335,7 @@ func (tx transaction) snapshot() map[string]string {
 }
 
 // changes lists the rows that were inserted (+), deleted (-) or updated (~) since a snapshot.
-func (tx transaction) changes(before map[string]string) (list []string) {
+func (tx transaction) changes(before snapshot) (list []string) {
 	after := tx.snapshot()
 	for name, content := range after {
 		if before[name] == "" {

@@ -23,9 +23,10 @@ func insertStep(t *testing.T, script, keyword, step string) string {
 }
 
 // interleave runs a claim. The change commits after the claim's snapshot, and before it locks a row.
-func (tx transaction) interleave(change, claim string, columns int, args ...any) {
+func (tx transaction) interleave(change string, claim statement, named args) {
 	if tx.Engine == "mariadb" {
-		tx.query(insertStep(tx.t, claim, "SKIP LOCKED", change), columns, args...)
+		claim.text = insertStep(tx.t, claim.text, "SKIP LOCKED", change)
+		tx.call(claim, named)
 		return
 	}
 
@@ -46,33 +47,43 @@ func (tx transaction) interleave(change, claim string, columns int, args ...any)
 	}()
 
 	// The claim waits when it first reads the clock.
-	tx.query(strings.ReplaceAll(claim, "now()", "(SELECT now() FROM pg_advisory_xact_lock_shared(1))"), columns, args...)
+	claim.text = strings.ReplaceAll(claim.text, "now()", "(SELECT now() FROM pg_advisory_xact_lock_shared(1))")
+	tx.call(claim, named)
 }
 
 // A claim searches before it locks. Another process can lease or reschedule a row in between, except on SQLite.
 func TestB4_C3_ClaimRechecksRowsUnderTheirLocks(t *testing.T) {
+	kinds := []row{
+		{table: outbox},
+		{table: outbox, orderingKey: "k"},
+		{table: stored, queue: "c"},
+		{table: stored, queue: "c", orderingKey: "k"},
+	}
+
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			d := borrow(t, engine)
 			d.LimitConnections(2)
 
-			for _, r := range []row{{table: outbox}, {table: outbox, order: "k"}, {table: stored, queue: "c"}, {table: stored, queue: "c", order: "k"}} {
+			for _, r := range kinds {
 				r.seq = 2
 				r.id = "m"
 				r.state = "accepted"
 				r.at = -1
+
 				earlier := r
 				earlier.seq = 1
 				earlier.id = "earlier"
 
-				args, columns := claim{r.queue, "", 2}.arguments(d, r.table, 10, 10)
-				for _, name := range claimVariants {
-					d.requireRecheck(t, []row{r}, name, columns, args...)
-					d.requireRecheck(t, []row{r, earlier}, name, columns, args...)
+				named := claim{queue: r.queue, perKey: 2}.arguments(d, r.table, claimLimits{rows: 10, keys: 10})
+				for _, variant := range claimVariants {
+					s := d.claimStatement(t, r.table, variant)
+					d.requireRecheck(t, []row{r}, s, named)
+					d.requireRecheck(t, []row{r, earlier}, s, named)
 				}
 
 				if r.table == outbox {
-					d.requireRecheck(t, []row{r}, "claim_marked_one", columns, "owner", "new", 1, int64(-1<<56), 1)
+					d.requireRecheck(t, []row{r}, d.statement(t, "outbox.claim_marked_one"), singleClaim)
 				}
 			}
 		})
@@ -80,40 +91,55 @@ func TestB4_C3_ClaimRechecksRowsUnderTheirLocks(t *testing.T) {
 }
 
 // requireRecheck changes rows[0] during a claim, which must lease that row only if it is still free.
-func (d database) requireRecheck(t *testing.T, rows []row, name string, columns int, args ...any) {
-	r := rows[0]
-	text := d.text(t, fileOf[r.table]+name)
-	later := "'" + d.time(1) + "'"
-
-	if text == "" {
+func (d database) requireRecheck(t *testing.T, rows []row, claim statement, named args) {
+	if claim.text == "" {
 		return
 	}
 
-	for change, leased := range map[string]int{
-		"topic = 'x'":       1,
-		"due_at = " + later: 0,
-		"state = 'leased', attempt = 1, lease_owner = 'other', receipt = 'token', lease_until = " + later: 0,
-	} {
+	r := rows[0]
+	later := literal(d.time(1))
+	changes := []struct {
+		set       string
+		staysFree bool
+	}{
+		{set: "topic = 'x'", staysFree: true},
+		{set: "due_at = " + later},
+		{set: "state = 'leased', attempt = 1, lease_owner = 'other', receipt = 'token', lease_until = " + later},
+	}
+
+	for _, change := range changes {
 		d.exec(t, "DELETE FROM "+r.table)
 		d.insert(t, rows)
 
 		d.try(t, func(tx transaction) {
-			tx.interleave("UPDATE "+r.table+" SET "+change+" WHERE message_id = 'm'", text, columns, args...)
-			got := tx.query("SELECT 1 FROM "+r.table+" WHERE message_id = 'm' AND receipt = 'new'", 1)
-			require.Len(t, got, leased, "%s of %s, key %q, after %s", name, rows, r.order, change)
+			tx.interleave("UPDATE "+r.table+" SET "+change.set+" WHERE message_id = "+literal(r.id), claim, named)
+
+			leased := slices.Contains(tx.newlyLeased(r.table), r.id)
+			require.Equal(t, change.staysFree, leased, "%s of %s, key %q, after %s", claim.name, rows, r.orderingKey, change.set)
 		})
 	}
 }
 
 func TestA15_MySQLKeepsALeaseRenewedDuringATakeover(t *testing.T) {
 	d := borrow(t, "mariadb")
-	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: "l", until: -1}})
+	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: recordLeased, until: -1}})
 
-	for until, kept := range map[int]int{-2: 0, 1: 1} {
-		d.try(t, func(tx transaction) {
-			renew := "UPDATE inbox_messages SET lease_until = " + d.time(until)
-			tx.query(insertStep(t, d.text(t, "leased.expire"), "DELETE", renew), 3, 0, "c", "m", "", nil)
-			require.Len(t, tx.query("SELECT 1 FROM inbox_messages", 1), kept)
+	for _, c := range []struct {
+		name         string
+		renewedUntil int // hours from now
+		wantRows     int
+	}{
+		{name: "still expired", renewedUntil: -2, wantRows: 0},
+		{name: "renewed", renewedUntil: 1, wantRows: 1},
+	} {
+		d.subtest(t, c.name, func(tx transaction) {
+			renew := "UPDATE inbox_messages SET lease_until = " + d.time(c.renewedUntil)
+			expire := d.statement(tx.t, "leased.expire")
+			expire.text = insertStep(tx.t, expire.text, "DELETE", renew)
+
+			tx.call(expire, args{"lockTimeout": 0, "consumer": "c", "id": "m", "tenant": "", "key": nil})
+
+			require.Len(tx.t, tx.column("SELECT 1 FROM inbox_messages"), c.wantRows)
 		})
 	}
 }
@@ -121,15 +147,17 @@ func TestA15_MySQLKeepsALeaseRenewedDuringATakeover(t *testing.T) {
 // The trigger makes one delete of an expired lease change no row, as if its holder had released the lease first.
 func TestA15_TakeoverIsRepeatedIfItDeletesNoRow(t *testing.T) {
 	d := borrow(t, "sqlite")
-	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: "l", until: -1}})
+	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: recordLeased, until: -1}})
 
 	d.try(t, func(tx transaction) {
-		tx.query("CREATE TABLE skips AS SELECT 1", 0)
-		tx.query(`CREATE TRIGGER skip BEFORE DELETE ON inbox_messages WHEN EXISTS (SELECT 1 FROM skips)
-			BEGIN DELETE FROM skips; SELECT RAISE(IGNORE); END`, 0)
+		tx.execute("CREATE TABLE skips AS SELECT 1")
+		tx.execute(`CREATE TRIGGER skip BEFORE DELETE ON inbox_messages WHEN EXISTS (SELECT 1 FROM skips)
+			BEGIN DELETE FROM skips; SELECT RAISE(IGNORE); END`)
+
 		outcome, err := inboxstore.New(d.work).TryBegin(tx.ctx, inbox.Key{Consumer: "c", MessageID: "m"})
+
 		require.NoError(t, err)
 		require.Equal(t, inbox.Fresh, outcome)
-		require.Empty(t, tx.query("SELECT 1 FROM skips", 1))
+		require.Empty(t, tx.column("SELECT 1 FROM skips"), "the trigger has not run")
 	})
 }

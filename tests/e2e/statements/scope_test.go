@@ -3,7 +3,7 @@ package statements
 import (
 	"context"
 	"fmt"
-	"slices"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -23,19 +23,33 @@ import (
 // keys, and the message "foreign". All messages of b have died and were then processed.
 func neighbors() (rows []row) {
 	messages := []struct {
-		id, dedup, stored string
-		until             int
+		id            string
+		dedup, stored string // the state in each table, or "" for no row
+		until         int
 	}{
-		{"pending", "a", "accepted", 0}, {"running", "a", "leased", 1}, {"twin", "a", "leased", 1}, {"expired", "a", "leased", -1},
-		{"done", "p", "processed", 0}, {"dead", "", "dead", 0}, {"retry", "", "accepted", 0}, {"retrying", "", "leased", 1},
-		{"held", "l", "", 1}, {"lapsed", "l", "", -1}, {"crashed", "l", "", -1}, {"revived", "p", "dead", 0}, {"foreign", "a", "accepted", 0},
+		{id: "pending", dedup: recordAccepted, stored: "accepted"},
+		{id: "running", dedup: recordAccepted, stored: "leased", until: 1},
+		{id: "twin", dedup: recordAccepted, stored: "leased", until: 1},
+		{id: "expired", dedup: recordAccepted, stored: "leased", until: -1},
+		{id: "done", dedup: recordProcessed, stored: "processed"},
+		{id: "dead", stored: "dead"},
+		{id: "retry", stored: "accepted"},
+		{id: "retrying", stored: "leased", until: 1},
+		{id: "held", dedup: recordLeased, until: 1},
+		{id: "lapsed", dedup: recordLeased, until: -1},
+		{id: "crashed", dedup: recordLeased, until: -1},
+		{id: "revived", dedup: recordProcessed, stored: "dead"},
+		{id: "foreign", dedup: recordAccepted, stored: "accepted"},
 	}
 
 	for _, consumer := range []string{"b", "c", "d"} {
 		for i, m := range messages {
-			r := row{queue: consumer, id: m.id, tenant: "t", key: m.id, order: m.id, topic: "x", failures: 1 + i%2, at: -1, until: m.until}
+			r := row{
+				queue: consumer, id: m.id, tenant: "t", key: m.id, orderingKey: m.id, topic: "x",
+				failures: 1 + i%2, at: -1, until: m.until,
+			}
 			if consumer == "b" {
-				m.dedup = "p"
+				m.dedup = recordProcessed
 				m.stored = "dead"
 			}
 
@@ -74,231 +88,594 @@ func neighbors() (rows []row) {
 
 // expand returns the changes for a list such as "~stored:running -dedup:running".
 func expand(changes string) (list []string) {
-	names := strings.NewReplacer("dedup:", dedup+" c ", "stored:", stored+" c ", "retries:", stored+" "+retries+" ", "failures:", failures+" c ", "outbox:", outbox+"  ")
+	names := strings.NewReplacer(
+		"dedup:", dedup+" c ",
+		"stored:", stored+" c ",
+		"retries:", stored+" "+retries+" ",
+		"failures:", failures+" c ",
+		"outbox:", outbox+"  ",
+	)
+
 	for change := range strings.FieldsSeq(changes) {
 		list = append(list, names.Replace(change))
 	}
 	return list
 }
 
+// A scopeCase is a call of statements, each of which must affect only the listed rows.
+type scopeCase struct {
+	statements  []string
+	followedBy  string // optional; runs in the same transaction, with the same arguments
+	args        args
+	wantRows    int    // of the result
+	wantChanges string // see expand
+}
+
+func (c scopeCase) check(t *testing.T, d database, name string, before snapshot) {
+	d.try(t, func(tx transaction) {
+		result := tx.run(name, c.args)
+		if c.followedBy != "" {
+			tx.run(c.followedBy, c.args)
+		}
+
+		require.Len(t, result, c.wantRows, "%v", c.args)
+		requireSame(t, expand(c.wantChanges), tx.changes(before), c.args)
+	})
+}
+
+// withStaleToken returns the same call by a process that has lost its lease. It must have no effect.
+func (c scopeCase) withStaleToken() scopeCase {
+	stale := scopeCase{statements: c.statements, followedBy: c.followedBy, args: maps.Clone(c.args)}
+	stale.args["token"] = "stale"
+	return stale
+}
+
 func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 	rows := neighbors()
+
+	onEachDatabase(t, rows, func(t *testing.T, d database) {
+		before := d.committed(t)
+
+		for _, c := range scopeCases(rows) {
+			for _, name := range c.statements {
+				if d.text(t, name) == "" {
+					continue
+				}
+
+				t.Run(name, func(t *testing.T) {
+					c.check(t, d, name, before)
+					if c.args["token"] == "token" {
+						c.withStaleToken().check(t, d, name, before)
+					}
+				})
+			}
+		}
+	})
+}
+
+// scopeCases returns the cases for the rows of [neighbors], which must already have their sequence numbers.
+func scopeCases(rows []row) []scopeCase {
+	const outboxQueue = ""
 	seq := func(queue, id string) int {
-		return where(rows, func(r row) bool { return r.queue == queue && r.id == id && (r.table == stored || r.table == outbox) })[0].seq
+		return where(rows, func(r row) bool {
+			return r.queue == queue && r.id == id && (r.table == stored || r.table == outbox)
+		})[0].seq
 	}
 
 	// Only the first lease is current. The row of the second has the token of the first.
 	leases := func(queue string) string {
 		const lease = `{"seq":%[1]d,"seqs":[%[1]d],"receipt":%q,"delay":0,"error":"failed","allowed":9,"held":false}`
-		return "[" + fmt.Sprintf(lease, seq(queue, "running"), "token") + "," + fmt.Sprintf(lease, seq(queue, "twin"), "stale") + "]"
+		current := fmt.Sprintf(lease, seq(queue, "running"), "token")
+		stale := fmt.Sprintf(lease, seq(queue, "twin"), "stale")
+		return "[" + current + "," + stale + "]"
+	}
+	singleLease := func(token string) string {
+		return fmt.Sprintf(`[{"seqs":[%d],"receipt":%q}]`, seq(outboxQueue, "running"), token)
 	}
 
-	onEachDatabase(t, rows, func(t *testing.T, d database) {
-		var before map[string]string
-		d.try(t, func(tx transaction) { before = tx.snapshot() })
+	running := seq("c", "running")
+	payload := []byte("payload")
 
-		// check expects one result row, or none if columns is 0. With a stale token among args, it expects no effect.
-		check := func(statements string, columns int, changes string, args ...any) {
-			for statement := range strings.FieldsSeq(statements) {
-				first, second, paired := strings.Cut(statement, "+")
-				if d.text(t, first) == "" {
-					continue
-				}
+	return []scopeCase{
+		{
+			statements:  []string{"stored.release", "stored.reject"},
+			args:        args{"leases": leases("c")},
+			wantRows:    1,
+			wantChanges: "~stored:running",
+		},
+		{
+			statements:  []string{"stored.renew"},
+			args:        args{"leases": leases("c"), "duration": 1},
+			wantRows:    1,
+			wantChanges: "~stored:running",
+		},
+		{
+			statements:  []string{"expiries.back_off"},
+			args:        args{"leases": leases("c")},
+			wantChanges: "~stored:running",
+		},
+		{
+			statements:  []string{"retry.retried"},
+			args:        args{"leases": leases("c")},
+			wantChanges: "-stored:running",
+		},
+		{
+			statements:  []string{"outbox.release", "outbox.reject", "outbox.complete_claims"},
+			args:        args{"leases": leases(outboxQueue)},
+			wantRows:    1,
+			wantChanges: "~outbox:running",
+		},
+		{
+			statements:  []string{"outbox.renew"},
+			args:        args{"leases": leases(outboxQueue), "duration": 1},
+			wantRows:    1,
+			wantChanges: "~outbox:running",
+		},
+		{
+			statements:  []string{"outbox.remove_claims"},
+			args:        args{"leases": leases(outboxQueue)},
+			wantRows:    1,
+			wantChanges: "-outbox:running",
+		},
 
-				t.Run(first, func(t *testing.T) {
-					expect := func(results int, changes string) {
-						d.try(t, func(tx transaction) {
-							require.Len(t, tx.run(first, columns, args...), results, args)
-							if paired {
-								tx.run(second, 1, args...)
-							}
-							requireSame(t, expand(changes), tx.changes(before), args...)
-						})
-					}
+		// A single claim takes a shortcut.
+		{
+			statements: []string{"outbox.complete_claims"},
+			args:       args{"leases": singleLease("stale")},
+		},
+		{
+			statements: []string{"outbox.remove_claims"},
+			args:       args{"leases": singleLease("stale")},
+		},
+		{
+			statements:  []string{"outbox.complete_claims"},
+			args:        args{"leases": singleLease("token")},
+			wantRows:    1,
+			wantChanges: "~outbox:running",
+		},
+		{
+			statements:  []string{"outbox.remove_claims"},
+			args:        args{"leases": singleLease("token")},
+			wantRows:    1,
+			wantChanges: "-outbox:running",
+		},
 
-					expect(min(columns, 1), changes)
-					if i := slices.Index(args, "token"); i >= 0 {
-						args[i] = "stale"
-						defer func() { args[i] = "token" }()
-						expect(0, "")
-					}
-				})
-			}
-		}
-
-		running := seq("c", "running")
-		payload := []byte("payload")
-		check("stored.release stored.reject", 1, "~stored:running", leases("c"))
-		check("stored.renew", 1, "~stored:running", leases("c"), 1)
-		check("expiries.back_off", 0, "~stored:running", leases("c"))
-		check("retry.retried", 0, "-stored:running", leases("c"))
-		check("outbox.release outbox.reject outbox.complete_claims", 1, "~outbox:running", leases(""))
-		check("outbox.renew", 1, "~outbox:running", leases(""), 1)
-		check("outbox.remove_claims", 1, "-outbox:running", leases(""))
-
-		for results, token := range []string{"stale", "token"} { // a single claim takes a shortcut
-			claim := fmt.Sprintf(`[{"seqs":[%d],"receipt":%q}]`, seq("", "running"), token)
-			check("outbox.complete_claims", results, strings.Repeat("~outbox:running", results), claim)
-			check("outbox.remove_claims", results, strings.Repeat("-outbox:running", results), claim)
-		}
-
-		check("fence.fence+fence.fence_ledger", 1, "~stored:running ~dedup:running", leases("c"))
-		check("fence.fence_one", 1, "~stored:running ~dedup:running", running, "token")
-		check("fence.fence_bury+fence.fence_bury_ledger", 1, "~stored:running -dedup:running", running, "token", "failed", 1)
-		check("fence.start", 1, "~stored:running", running, "token", "er")
-		check("leased.lease", 0, "~dedup:done", "c", "done", "new", 1)
-		check("leased.renew_lease", 0, "~dedup:held", "c", "held", "token", 1)
-		check("leased.complete_lease", 0, "~dedup:held", "c", "held", "token")
-		check("leased.release_lease", 0, "-dedup:held", "c", "held", "token")
-		check("lifecycle.retry_leased", 1, "", "c", "retrying", seq(retries, "retrying"), "token")
-		check("lifecycle.lock_record", 8, "", seq("c", "expired"), "token")
-		check("lifecycle.lock_record", 8, "", seq("c", "expired"), "")
-		check("lifecycle.lock_record", 8, "", seq("c", "pending"), "")
-		check("lifecycle.lock_record", 0, "", running, "")
-		check("lifecycle.update_record", 0, "~stored:running", running, "c", "dead", "t", nil, "{}", "failed", 1, 0)
-		check("lifecycle.failing_for dead.failure_count inbox.exists", 1, "", "c", "running")
-		check("lifecycle.failing_for dead.failure_count inbox.exists", 0, "", "c", "foreign")
-		check("dead.fail", 1, "~failures:running", "c", "running", "x", "failed", 1)
-		check("dead.uncount", 0, "~failures:running", "c", "running")
-		check("dead.uncount", 0, "", "c", "pending")
-		check("dead.uncount_last", 0, "", "c", "running")
-		check("dead.uncount_last dead.forget", 0, "-failures:pending", "c", "pending")
-		check("dead.bury", 0, "~stored:dead", "c", "dead", "x", payload, "{}", "failed", 1, "t", nil)
-		check("dead.bury", 0, "+stored:foreign", "c", "foreign", "x", payload, "{}", "failed", 1, "t", nil)
-		check("retry.postpone", 0, "~retries:retry", retries, "retry", "x", payload, "{}", "failed", 1, "t", nil, nil, 1, nil, nil, nil)
-		check("retry.postpone_again", 1, "~stored:running", running, "token", "failed", 1, 1)
-		check("retry.behind", 0, "+retries:foreign", retries, "foreign", "x", payload, "{}", "t", nil, "k")
-		check("retry.behind", 0, "", retries, "retry", "x", payload, "{}", "t", nil, "k")
-		check("retry.unpostpone", 0, "-retries:retry", retries, "retry")
-		check("retry.leave_backlog", 0, "~retries:retry", retries, "retry", "re")
-		check("retry.leave_backlog", 0, "", retries, "retry", "other")
-		check("retry.leave_backlog", 0, "", retries, "foreign", "fo")
-		check("retry.merge_keys", 0, "~retries:retry ~retries:retrying", retries, "retry1", "x")
-		check("retry.merge_keys", 0, "", retries, "retry1", "y")
-	})
+		{
+			statements:  []string{"fence.fence"},
+			followedBy:  "fence.fence_ledger",
+			args:        args{"leases": leases("c")},
+			wantRows:    1,
+			wantChanges: "~stored:running ~dedup:running",
+		},
+		{
+			statements:  []string{"fence.fence_one"},
+			args:        args{"seq": running, "token": "token"},
+			wantRows:    1,
+			wantChanges: "~stored:running ~dedup:running",
+		},
+		{
+			statements:  []string{"fence.fence_bury"},
+			followedBy:  "fence.fence_bury_ledger",
+			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1},
+			wantRows:    1,
+			wantChanges: "~stored:running -dedup:running",
+		},
+		{
+			statements:  []string{"fence.start"},
+			args:        args{"seq": running, "token": "token", "ownerSuffix": "er"},
+			wantRows:    1,
+			wantChanges: "~stored:running",
+		},
+		{
+			statements:  []string{"leased.lease"},
+			args:        args{"consumer": "c", "id": "done", "token": "new", "duration": 1},
+			wantChanges: "~dedup:done",
+		},
+		{
+			statements:  []string{"leased.renew_lease"},
+			args:        args{"consumer": "c", "id": "held", "token": "token", "duration": 1},
+			wantChanges: "~dedup:held",
+		},
+		{
+			statements:  []string{"leased.complete_lease"},
+			args:        args{"consumer": "c", "id": "held", "token": "token"},
+			wantChanges: "~dedup:held",
+		},
+		{
+			statements:  []string{"leased.release_lease"},
+			args:        args{"consumer": "c", "id": "held", "token": "token"},
+			wantChanges: "-dedup:held",
+		},
+		{
+			statements: []string{"lifecycle.retry_leased"},
+			args:       args{"consumer": "c", "id": "retrying", "seq": seq(retries, "retrying"), "token": "token"},
+			wantRows:   1,
+		},
+		{
+			statements: []string{"lifecycle.lock_record"},
+			args:       args{"seq": seq("c", "expired"), "token": "token"},
+			wantRows:   1,
+		},
+		{
+			statements: []string{"lifecycle.lock_record"},
+			args:       args{"seq": seq("c", "expired"), "token": ""},
+			wantRows:   1,
+		},
+		{
+			statements: []string{"lifecycle.lock_record"},
+			args:       args{"seq": seq("c", "pending"), "token": ""},
+			wantRows:   1,
+		},
+		{
+			statements: []string{"lifecycle.lock_record"},
+			args:       args{"seq": running, "token": ""},
+		},
+		{
+			statements: []string{"lifecycle.update_record"},
+			args: args{
+				"seq": running, "queue": "c", "state": "dead", "tenant": "t", "key": nil,
+				"metadata": "{}", "error": "failed", "failures": 1, "delay": 0,
+			},
+			wantChanges: "~stored:running",
+		},
+		{
+			statements: []string{"lifecycle.failing_for", "dead.failure_count", "inbox.exists"},
+			args:       args{"consumer": "c", "id": "running"},
+			wantRows:   1,
+		},
+		{
+			statements: []string{"lifecycle.failing_for", "dead.failure_count", "inbox.exists"},
+			args:       args{"consumer": "c", "id": "foreign"},
+		},
+		{
+			statements:  []string{"dead.fail"},
+			args:        args{"consumer": "c", "id": "running", "topic": "x", "error": "failed", "increment": 1},
+			wantRows:    1,
+			wantChanges: "~failures:running",
+		},
+		{
+			statements:  []string{"dead.uncount"},
+			args:        args{"consumer": "c", "id": "running"},
+			wantChanges: "~failures:running",
+		},
+		{
+			statements: []string{"dead.uncount"},
+			args:       args{"consumer": "c", "id": "pending"},
+		},
+		{
+			statements: []string{"dead.uncount_last"},
+			args:       args{"consumer": "c", "id": "running"},
+		},
+		{
+			statements:  []string{"dead.uncount_last", "dead.forget"},
+			args:        args{"consumer": "c", "id": "pending"},
+			wantChanges: "-failures:pending",
+		},
+		{
+			statements: []string{"dead.bury"},
+			args: args{
+				"consumer": "c", "id": "dead", "topic": "x", "payload": payload, "metadata": "{}",
+				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
+			},
+			wantChanges: "~stored:dead",
+		},
+		{
+			statements: []string{"dead.bury"},
+			args: args{
+				"consumer": "c", "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
+				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
+			},
+			wantChanges: "+stored:foreign",
+		},
+		{
+			statements: []string{"retry.postpone"},
+			args: args{
+				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
+				"error": "failed", "failures": 1, "tenant": "t", "key": nil, "orderingKey": nil,
+				"delay": 1, "contentType": nil, "source": nil, "occurredAt": nil,
+			},
+			wantChanges: "~retries:retry",
+		},
+		{
+			statements:  []string{"retry.postpone_again"},
+			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1, "delay": 1},
+			wantRows:    1,
+			wantChanges: "~stored:running",
+		},
+		{
+			statements: []string{"retry.behind"},
+			args: args{
+				"queue": retries, "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
+				"tenant": "t", "key": nil, "orderingKey": "k",
+			},
+			wantChanges: "+retries:foreign",
+		},
+		{
+			statements: []string{"retry.behind"},
+			args: args{
+				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
+				"tenant": "t", "key": nil, "orderingKey": "k",
+			},
+		},
+		{
+			statements:  []string{"retry.unpostpone"},
+			args:        args{"queue": retries, "id": "retry"},
+			wantChanges: "-retries:retry",
+		},
+		{
+			statements:  []string{"retry.leave_backlog"},
+			args:        args{"queue": retries, "id": "retry", "keyPrefix": "re"},
+			wantChanges: "~retries:retry",
+		},
+		{
+			statements: []string{"retry.leave_backlog"},
+			args:       args{"queue": retries, "id": "retry", "keyPrefix": "other"},
+		},
+		{
+			statements: []string{"retry.leave_backlog"},
+			args:       args{"queue": retries, "id": "foreign", "keyPrefix": "fo"},
+		},
+		{
+			statements:  []string{"retry.merge_keys"},
+			args:        args{"queue": retries, "topicKey": "retry1", "topic": "x"},
+			wantChanges: "~retries:retry ~retries:retrying",
+		},
+		{
+			statements: []string{"retry.merge_keys"},
+			args:       args{"queue": retries, "topicKey": "retry1", "topic": "y"},
+		},
+	}
 }
 
 func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
-	rows := []row{{table: outbox}, {table: stored, queue: "c"}, {table: stored, queue: retries}, {table: stored, queue: retries, failures: 1}}
+	const outgoing, accepted, waitingRetry, failedRetry = 0, 1, 2, 3
+	rows := []row{
+		outgoing:     {table: outbox},
+		accepted:     {table: stored, queue: "c"},
+		waitingRetry: {table: stored, queue: retries},
+		failedRetry:  {table: stored, queue: retries, failures: 1},
+	}
 	for i := range rows {
 		rows[i].id = fmt.Sprint(i)
 		rows[i].state = "leased"
 		rows[i].at = -1
 	}
 
+	type result struct {
+		state    string
+		failures int
+		delayed  bool // the due time has moved
+	}
+	cases := []struct {
+		statement string
+		row       int
+		delay     int
+		allowed   int  // the failures after which an outbox row is dead
+		held      bool // the row keeps its lease
+		want      result
+	}{
+		{statement: "outbox.release", row: outgoing, want: result{state: "pending"}},
+		{statement: "outbox.reject", row: outgoing, allowed: 2, want: result{state: "pending", failures: 1}},
+		{
+			statement: "outbox.reject", row: outgoing, delay: 1, allowed: 2,
+			want: result{state: "pending", failures: 1, delayed: true},
+		},
+		{
+			statement: "outbox.reject", row: outgoing, delay: 1, allowed: 2, held: true,
+			want: result{state: "leased", failures: 1},
+		},
+		{statement: "outbox.reject", row: outgoing, delay: 1, allowed: 1, want: result{state: "dead", failures: 1}},
+		{
+			statement: "outbox.reject", row: outgoing, delay: 1, allowed: 1, held: true,
+			want: result{state: "dead", failures: 1},
+		},
+		{statement: "stored.release", row: accepted, want: result{state: "accepted"}},
+		{statement: "stored.reject", row: accepted, want: result{state: "accepted", failures: 1}},
+		{
+			statement: "expiries.back_off", row: accepted, delay: 1,
+			want: result{state: "accepted", failures: 1, delayed: true},
+		},
+		{
+			statement: "expiries.back_off", row: waitingRetry, delay: 1,
+			want: result{state: "accepted", failures: 0, delayed: true}, // it has only waited
+		},
+		{
+			statement: "expiries.back_off", row: failedRetry, delay: 1,
+			want: result{state: "accepted", failures: 2, delayed: true},
+		},
+	}
+
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
-		for _, c := range []struct {
-			statement           string
-			row, delay, allowed int
-			held                bool
-			want                string // the state, the failure count, and whether the due time has moved
-		}{
-			{"outbox.release", 0, 0, 0, false, "pending 0 0"},
-			{"outbox.reject", 0, 0, 2, false, "pending 1 0"},
-			{"outbox.reject", 0, 1, 2, false, "pending 1 1"},
-			{"outbox.reject", 0, 1, 2, true, "leased 1 0"},
-			{"outbox.reject", 0, 1, 1, false, "dead 1 0"},
-			{"outbox.reject", 0, 1, 1, true, "dead 1 0"},
-			{"stored.release", 1, 0, 0, false, "accepted 0 0"},
-			{"stored.reject", 1, 0, 0, false, "accepted 1 0"},
-			{"expiries.back_off", 1, 1, 0, false, "accepted 1 1"},
-			{"expiries.back_off", 2, 1, 0, false, "accepted 0 1"}, // it has only waited
-			{"expiries.back_off", 3, 1, 0, false, "accepted 2 1"},
-		} {
-			d.try(t, func(tx transaction) {
+		for _, c := range cases {
+			d.subtest(t, c.statement, func(tx transaction) {
 				r := rows[c.row]
-				tx.run(c.statement, 1, fmt.Sprintf(`[{"seq":%d,"receipt":"token","error":"failed","delay":%d,"allowed":%d,"held":%t}]`, r.seq, c.delay, c.allowed, c.held))
-				got := tx.query(fmt.Sprintf("SELECT state, rejections, due_at <> '%s' FROM %s WHERE seq = %d", d.time(r.at), r.table, r.seq), 3)
-				require.Equal(t, c.want, strings.Join(got[0], " "), "%+v", c)
+				const leases = `[{"seq":%d,"receipt":"token","error":"failed","delay":%d,"allowed":%d,"held":%t}]`
+
+				tx.run(c.statement, args{"leases": fmt.Sprintf(leases, r.seq, c.delay, c.allowed, c.held)})
+
+				const query = "SELECT state, rejections, due_at <> '%s' FROM %s WHERE seq = %d"
+				want := []string{c.want.state, fmt.Sprint(c.want.failures), bit[c.want.delayed]}
+				got := tx.query(fmt.Sprintf(query, d.time(r.at), r.table, r.seq), len(want))
+				require.Equal(tx.t, want, got[0], "%+v", c)
 			})
 		}
 	})
+}
+
+// An identity has the fields by which a store recognizes a duplicate.
+type identity struct{ id, tenant, key string }
+
+func (m identity) inboxKey() inbox.Key {
+	return inbox.Key{Consumer: "c", MessageID: m.id, Tenant: m.tenant, IdempotencyKey: m.key}
+}
+
+func (m identity) outgoing(topic string) outboxstore.Envelope {
+	return outboxstore.Envelope{Topic: topic, Message: message.NewMessage(m.id, nil), Tenant: m.tenant, IdempotencyKey: m.key}
+}
+
+func (m identity) incoming() inboxstore.Envelope {
+	return inboxstore.Envelope{Consumer: "c", Envelope: m.outgoing("")}
+}
+
+// A duplicateCase is a message that arrives at the rows of [neighbors].
+type duplicateCase struct {
+	identity
+	original string // the state and ID of the matching record, such as "p:done"
+	outcome  inbox.Outcome
+	changes  string // of a lease; see expand
+}
+
+var duplicateCases = []duplicateCase{
+	{
+		identity: identity{id: "foreign", tenant: "t", key: "foreign"},
+		outcome:  inbox.Fresh,
+		changes:  "+dedup:foreign",
+	},
+	{
+		identity: identity{id: "new", tenant: "u", key: "done"},
+		outcome:  inbox.Fresh,
+		changes:  "+dedup:new",
+	},
+	{
+		identity: identity{id: "new", tenant: "u", key: "lapsed"},
+		outcome:  inbox.Fresh,
+		changes:  "+dedup:new",
+	},
+	{
+		identity: identity{id: "done", tenant: "u", key: "lapsed"},
+		original: "p:done",
+		outcome:  inbox.Duplicate,
+	},
+	{
+		identity: identity{id: "foreign", tenant: "t", key: "done"},
+		original: "p:done",
+		outcome:  inbox.Duplicate,
+	},
+	{
+		identity: identity{id: "new", tenant: "t", key: "pending"},
+		original: "a:pending",
+		outcome:  inbox.Duplicate,
+	},
+	{
+		identity: identity{id: "pending", tenant: "t", key: "new"},
+		original: "a:pending",
+		outcome:  inbox.Duplicate,
+	},
+	{
+		identity: identity{id: "held", tenant: "u", key: "lapsed"},
+		original: "l:held",
+		outcome:  inbox.InFlight,
+	},
+	{
+		identity: identity{id: "foreign", tenant: "t", key: "held"},
+		original: "l:held",
+		outcome:  inbox.InFlight,
+	},
+	{
+		identity: identity{id: "lapsed", tenant: "t", key: "new"},
+		original: "l:lapsed",
+		outcome:  inbox.Fresh,
+		changes:  "~dedup:lapsed",
+	},
+	{
+		identity: identity{id: "new", tenant: "t", key: "crashed"},
+		original: "l:crashed",
+		outcome:  inbox.Fresh,
+		changes:  "-dedup:crashed +dedup:new",
+	},
 }
 
 func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 	onEachDatabase(t, neighbors(), func(t *testing.T, d database) {
-		var before map[string]string
-		d.try(t, func(tx transaction) { before = tx.snapshot() })
-
+		before := d.committed(t)
 		store := inboxstore.New(d.work)
-		t.Run("batch", func(t *testing.T) {
-			d.try(t, func(tx transaction) {
-				outcomes, err := store.TryBeginBatch(tx.ctx, []inbox.Key{
-					{Consumer: "c", MessageID: "foreign", Tenant: "t", IdempotencyKey: "foreign"},
-					{Consumer: "c", MessageID: "held", Tenant: "t", IdempotencyKey: "done"},
-					{Consumer: "c", MessageID: "lapsed", Tenant: "t", IdempotencyKey: "held"},
-				})
-				require.NoError(t, err)
-				require.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.Duplicate, inbox.InFlight}, outcomes)
+
+		d.subtest(t, "batch", func(tx transaction) {
+			outcomes, err := store.TryBeginBatch(tx.ctx, []inbox.Key{
+				{Consumer: "c", MessageID: "foreign", Tenant: "t", IdempotencyKey: "foreign"},
+				{Consumer: "c", MessageID: "held", Tenant: "t", IdempotencyKey: "done"},
+				{Consumer: "c", MessageID: "lapsed", Tenant: "t", IdempotencyKey: "held"},
 			})
+
+			require.NoError(tx.t, err)
+			require.Equal(tx.t, []inbox.Outcome{inbox.Fresh, inbox.Duplicate, inbox.InFlight}, outcomes)
 		})
 
-		for _, c := range []struct {
-			id, tenant, key string
-			original        string // the state and ID of the matching row
-			outcome         inbox.Outcome
-			changes         string
-		}{
-			{"foreign", "t", "foreign", "", inbox.Fresh, "+dedup:foreign"},
-			{"new", "u", "done", "", inbox.Fresh, "+dedup:new"},
-			{"new", "u", "lapsed", "", inbox.Fresh, "+dedup:new"},
-			{"done", "u", "lapsed", "p:done", inbox.Duplicate, ""},
-			{"foreign", "t", "done", "p:done", inbox.Duplicate, ""},
-			{"new", "t", "pending", "a:pending", inbox.Duplicate, ""},
-			{"pending", "t", "new", "a:pending", inbox.Duplicate, ""},
-			{"held", "u", "lapsed", "l:held", inbox.InFlight, ""},
-			{"foreign", "t", "held", "l:held", inbox.InFlight, ""},
-			{"lapsed", "t", "new", "l:lapsed", inbox.Fresh, "~dedup:lapsed"},
-			{"new", "t", "crashed", "l:crashed", inbox.Fresh, "-dedup:crashed +dedup:new"},
-		} {
-			key := inbox.Key{Consumer: "c", MessageID: c.id, Tenant: c.tenant, IdempotencyKey: c.key}
-			t.Run(fmt.Sprint("lease ", c.id, " ", c.tenant, " ", c.key), func(t *testing.T) {
-				d.try(t, func(tx transaction) {
-					require.Equal(t, c.original, strings.Join(tx.run("inbox.find_first", 2, "c", c.id, c.tenant, c.key), ""))
-					found := tx.run("batch.find_batch_first", 3, "c", fmt.Sprintf(`[{"n":0,"id":%q,"tenant":%q,"key":%q}]`, c.id, c.tenant, c.key))
-					require.Equal(t, c.original, strings.Trim(strings.Join(found, ""), "0:"))
-					outcome, lease, err := store.TakeLease(tx.ctx, key, time.Hour)
-					require.NoError(t, err)
-					require.Equal(t, c.outcome, outcome)
-					require.True(t, outcome != inbox.InFlight || lease.Left > time.Minute, lease.Left)
-					requireSame(t, expand(c.changes), tx.changes(before))
-				})
+		for _, c := range duplicateCases {
+			name := c.id + " " + c.tenant + " " + c.key
+			d.subtest(t, "lease "+name, func(tx transaction) {
+				c.checkLookups(tx)
+				c.checkLease(tx, store, before)
 			})
-
-			t.Run(fmt.Sprint("accept ", c.id, " ", c.tenant, " ", c.key), func(t *testing.T) {
-				d.try(t, func(tx transaction) {
-					results, err := store.Accept(tx.ctx, envelope(c.id, c.tenant, c.key),
-						envelope("retry", "u", "twin"), envelope("retrying", "t", "dead"), envelope("revived", "t", ""), envelope("dead", "t", ""))
-					require.NoError(t, err)
-
-					id := c.id
-					changes := c.changes + " +stored:" + c.id
-					if c.outcome != inbox.Fresh {
-						id = c.original[2:]
-						changes = ""
-					}
-
-					requireSame(t, expand(changes+" +dedup:dead ~stored:dead"), tx.changes(before))
-					for i, id := range []string{id, "retry", "retrying", "revived", "dead"} {
-						require.Equal(t, id, results[i].Envelope.Message.UUID)
-						seq := tx.query("SELECT coalesce(max(seq), 0) FROM inbox_stored WHERE consumer LIKE 'c%' AND state <> 'dead' AND message_id = '"+id+"'", 1)
-						require.Equal(t, seq[0][0], fmt.Sprint(results[i].Seq), id)
-					}
-				})
-			})
+			d.subtest(t, "accept "+name, func(tx transaction) { c.checkAccept(tx, store, before) })
 		}
 	})
 }
 
+func (c duplicateCase) checkLookups(tx transaction) {
+	single := tx.run("inbox.find_first", args{"consumer": "c", "id": c.id, "tenant": c.tenant, "key": c.key})
+	require.Equal(tx.t, c.original, strings.Join(single, ""))
+
+	// The batch's result starts with the position n, and has empty columns if no record matches.
+	messages := fmt.Sprintf(`[{"n":0,"id":%q,"tenant":%q,"key":%q}]`, c.id, c.tenant, c.key)
+	batch := tx.run("batch.find_batch_first", args{"consumer": "c", "messages": messages})
+	require.Equal(tx.t, c.original, strings.Trim(strings.Join(batch, ""), "0:"))
+}
+
+func (c duplicateCase) checkLease(tx transaction, store *inboxstore.Store, before snapshot) {
+	outcome, lease, err := store.TakeLease(tx.ctx, c.inboxKey(), time.Hour)
+
+	require.NoError(tx.t, err)
+	require.Equal(tx.t, c.outcome, outcome)
+	if outcome == inbox.InFlight {
+		require.Greater(tx.t, lease.Left, time.Minute)
+	}
+	requireSame(tx.t, expand(c.changes), tx.changes(before))
+}
+
+// checkAccept accepts the message together with three duplicates, and a message that replaces a dead one.
+func (c duplicateCase) checkAccept(tx transaction, store *inboxstore.Store, before snapshot) {
+	wantID := c.id
+	wantChanges := c.changes + " +stored:" + c.id
+	if c.outcome != inbox.Fresh {
+		_, wantID, _ = strings.Cut(c.original, ":")
+		wantChanges = ""
+	}
+
+	results, err := store.Accept(tx.ctx,
+		c.incoming(),
+		identity{id: "retry", tenant: "u", key: "twin"}.incoming(),
+		identity{id: "retrying", tenant: "t", key: "dead"}.incoming(),
+		identity{id: "revived", tenant: "t"}.incoming(),
+		identity{id: "dead", tenant: "t"}.incoming(),
+	)
+
+	require.NoError(tx.t, err)
+	requireSame(tx.t, expand(wantChanges+" +dedup:dead ~stored:dead"), tx.changes(before))
+
+	const seqOf = `SELECT coalesce(max(seq), 0) FROM inbox_stored
+		WHERE consumer LIKE 'c%' AND state <> 'dead' AND message_id = `
+	for i, id := range []string{wantID, "retry", "retrying", "revived", "dead"} {
+		require.Equal(tx.t, id, results[i].Envelope.Message.UUID)
+		require.Equal(tx.t, tx.column(seqOf + literal(id))[0], fmt.Sprint(results[i].Seq), id)
+	}
+}
+
 func TestB4_MessageReturnsAfterItsFenceFails(t *testing.T) {
 	db := pool.Fresh(t, "sqlite")
-	_, err := db.Exec(`CREATE TRIGGER fail BEFORE UPDATE ON inbox_stored WHEN NEW.state = 'processed' BEGIN SELECT RAISE(ABORT, 'planned'); END`)
-	require.NoError(t, err)
-	store := inboxstore.New(uow.New(db.Beginner, db.Dialect))
-	_, err = store.AcceptOwn(t.Context(), envelope("m", "", ""))
+	_, err := db.Exec(`CREATE TRIGGER fail BEFORE UPDATE ON inbox_stored WHEN NEW.state = 'processed'
+		BEGIN SELECT RAISE(ABORT, 'planned'); END`)
 	require.NoError(t, err)
 
-	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Lease: time.Hour, MinRetry: time.Millisecond, Poll: 50 * time.Millisecond})
+	store := inboxstore.New(uow.New(db.Beginner, db.Dialect))
+	_, err = store.AcceptOwn(t.Context(), identity{id: "m"}.incoming())
+	require.NoError(t, err)
+
+	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{
+		Lease:    time.Hour,
+		MinRetry: time.Millisecond,
+		Poll:     50 * time.Millisecond,
+	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, subscriber.Close()) }()
 
@@ -321,20 +698,32 @@ func TestB4_MessageReturnsAfterItsFenceFails(t *testing.T) {
 func TestC1_DuplicatesMatchOnlyTheirTopicAndTenant(t *testing.T) {
 	onEachDatabase(t, nil, func(t *testing.T, d database) {
 		d.try(t, func(tx transaction) {
-			add := func(topic, id, tenant, key string) int64 {
-				results, err := outboxstore.New(d.work).Append(tx.ctx, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(id, nil), Tenant: tenant, IdempotencyKey: key})
+			appendTo := func(topic string, m identity) (seq int64) {
+				results, err := outboxstore.New(d.work).Append(tx.ctx, m.outgoing(topic))
 				require.NoError(t, err)
 				return results[0].Seq
 			}
 
-			want := []int64{add("x", "1", "t", "k"), add("y", "1", "u", "k"), add("y", "2", "u", "l")}
-			require.Len(t, distinct(want), 3)
-			require.Equal(t, want, []int64{add("x", "1", "", ""), add("y", "1", "", ""), add("y", "2", "", "")})
-			require.Equal(t, want, []int64{add("z", "3", "t", "k"), add("z", "3", "u", "k"), add("z", "3", "u", "l")})
+			originals := []int64{
+				appendTo("x", identity{id: "1", tenant: "t", key: "k"}),
+				appendTo("y", identity{id: "1", tenant: "u", key: "k"}),
+				appendTo("y", identity{id: "2", tenant: "u", key: "l"}),
+			}
+			require.Len(t, distinct(originals), 3)
+
+			sameTopicAndID := []int64{
+				appendTo("x", identity{id: "1"}),
+				appendTo("y", identity{id: "1"}),
+				appendTo("y", identity{id: "2"}),
+			}
+			require.Equal(t, originals, sameTopicAndID)
+
+			sameTenantAndKey := []int64{
+				appendTo("z", identity{id: "3", tenant: "t", key: "k"}),
+				appendTo("z", identity{id: "3", tenant: "u", key: "k"}),
+				appendTo("z", identity{id: "3", tenant: "u", key: "l"}),
+			}
+			require.Equal(t, originals, sameTenantAndKey)
 		})
 	})
-}
-
-func envelope(id, tenant, key string) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: "c", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), Tenant: tenant, IdempotencyKey: key}}
 }

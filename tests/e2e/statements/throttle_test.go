@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
+// bit is a boolean as a query returns it.
 var bit = map[bool]string{false: "0", true: "1"}
 
 func each(rows []row, text func(row) string) (list []string) {
@@ -23,140 +24,219 @@ func each(rows []row, text func(row) string) (list []string) {
 }
 
 // search is like run for a search of throttle.sql, without marks.
-func (tx transaction) search(statement string, columns int, args ...any) (result []string) {
-	statement, args, markColumns := harness.ThrottleSearch(tx.Dialect, statement, args...)
-	for _, r := range tx.query(tx.text(tx.t, "throttle."+statement), columns+len(markColumns), args...) {
-		result = append(result, strings.Join(r[:columns], ":"))
+func (tx transaction) search(name string, named args) (result []string) {
+	unmarked := statement{name: name, signature: signatures["throttle."+name]}
+	variant, values, markColumns := harness.ThrottleSearch(tx.Dialect, name, unmarked.bind(tx.t, named)...)
+
+	for _, r := range tx.query(tx.text(tx.t, "throttle."+variant), unmarked.columns+len(markColumns), values...) {
+		result = append(result, strings.Join(r[:unmarked.columns], ":"))
 	}
 	return result
 }
 
 func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 	rows := pairs(stored, "b", "c", retries)
-	now := micros(0)
 
-	for i, r := range rows { // tenants with a single row, which has no key or is behind a running row
-		if r.order == "" || r.order[:3] == "k04" {
+	// These tenants have a single row, which has no key or is behind a running row.
+	for i, r := range rows {
+		if r.orderingKey == "" || strings.HasPrefix(r.orderingKey, "k04") {
 			r.id = "single " + r.id
 			r.tenant = fmt.Sprint("u", i)
 			rows = append(rows, r)
 		}
 	}
 
-	ready := func(r row) bool {
-		first, _ := head(rows, r.queue, r.order)
-		return r.state == "accepted" && r.at < 0 && (r.order == "" || (first == r && !yields(rows, r)))
-	}
-
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		require.NoError(t, migrate.Throttle(t.Context(), d.DB, d.Dialect))
 
 		for _, queue := range []string{"c", retries} {
-			waiting := where(rows, func(r row) bool { return r.queue == queue && r.state == "accepted" })
-			due := where(waiting, func(r row) bool { return r.at < 0 })
-			slices.SortStableFunc(due, func(a, b row) int { return a.at - b.at })
+			q := newThrottledQueue(rows, queue)
 
-			tenants := distinct(each(waiting, func(r row) string { return r.tenant }))
-			of := func(tenant string, rows []row) []row {
-				return where(rows, func(r row) bool { return r.tenant == tenant })
-			}
-			check := func(name string, fn func(transaction)) { t.Run(name+" "+queue, func(t *testing.T) { d.try(t, fn) }) }
-
-			check("tenants", func(tx transaction) {
-				got := tx.search("tenants", 2, queue, now, tenants[1], len(tenants)-2)
-				require.Len(tx.t, got, len(tenants)-2)
-
-				for i, text := range got {
-					r := strings.Split(text, ":")
-					require.Equal(tx.t, tenants[i+1], r[0])
-					// A tenant with many rows may count as ready without a check.
-					if want := slices.ContainsFunc(of(r[0], due), ready); want || len(of(r[0], waiting)) <= 16 {
-						require.Equal(tx.t, bit[want], r[1], r[0])
-					}
-				}
-			})
-
-			check("newest", func(tx transaction) {
-				requireSame(tx.t, each(due, func(r row) string { return r.tenant + ":" + bit[ready(r)] }), tx.search("newest", 2, queue, now, 1000))
-			})
-
-			check("oldest", func(tx transaction) {
-				want := each(of("t03", due), func(r row) string { return fmt.Sprint(r.seq, ":", bit[ready(r)]) })
-				require.Equal(tx.t, want, tx.search("oldest", 2, queue, now, "t03", 1000))
-			})
-
-			check("heads", func(tx transaction) {
-				for _, tenant := range tenants {
-					var want []string
-					for _, r := range where(of(tenant, due), func(r row) bool { return r.order == "" }) {
-						want = append(want, fmt.Sprint(r.seq, ":1::0"))
-					}
-
-					keys := distinct(each(of(tenant, waiting), func(r row) string { return r.order }))
-					for i, key := range keys[1:min(len(keys), 9)] {
-						r, _ := head(rows, queue, key)
-						want = append(want, fmt.Sprint(r.seq, ":", bit[ready(r) && r.tenant == tenant], ":", key, ":", i+1))
-					}
-
-					requireSame(tx.t, want, tx.search("heads", 4, queue, now, tenant, 8, keys[0]), tenant)
-				}
-			})
-
-			check("leases", func(tx transaction) {
-				want := each(where(rows, func(r row) bool { return r.queue != "b" && r.leased() }), func(r row) string {
-					return fmt.Sprint(r.seq, ":", r.tenant, ":owner:", bit[r.queue == queue && r.until < 0])
-				})
-				requireSame(tx.t, want, tx.run("throttle.leases", 4, queue, now))
-
-				if tx.text(tx.t, "throttle.leases_marked") != "" {
-					all := "[" + strings.Join(each(rows, func(r row) string { return fmt.Sprint(r.seq) }), ",") + "]"
-					requireSame(tx.t, want, tx.run("throttle.leases_marked", 4, queue, now, all, nil), "by number")
-					requireSame(tx.t, want, tx.run("throttle.leases_marked", 4, queue, now, "[]", 0), "by time")
-					requireSame(tx.t, want, tx.run("throttle.leases_marked", 4, queue, now, all, now), "by both")
-				}
-			})
-
-			// Another transaction may have changed a row since the search, so the statement checks it again.
+			d.subtest(t, "tenants "+queue, q.checkTenants)
+			d.subtest(t, "newest "+queue, q.checkNewest)
+			d.subtest(t, "oldest "+queue, q.checkOldest)
+			d.subtest(t, "heads "+queue, q.checkHeads)
+			d.subtest(t, "leases "+queue, q.checkLeases)
 			for _, state := range []string{"accepted", "leased"} {
-				check("lease "+state, func(tx transaction) {
-					var seqs []int
-					var want []string
-					for _, r := range rows[:40] {
-						seqs = append(seqs, r.seq)
-						if r.queue == queue && r.state == state && r.at < 0 && r.until <= 0 {
-							want = append(want, r.id)
-						}
-					}
-
-					require.Len(tx.t, tx.run("throttle.lease", 16, queue, now, sqlrun.JSON(seqs), state, "owner", "new", micros(1)), len(want))
-					requireSame(tx.t, want, slices.Concat(tx.query("SELECT message_id FROM inbox_stored WHERE receipt = 'new'", 1)...))
-				})
+				d.subtest(t, "lease "+state+" "+queue, func(tx transaction) { q.checkLease(tx, state) })
 			}
 		}
 	})
+}
+
+// A throttledQueue predicts what the statements of throttle.sql find in a queue.
+type throttledQueue struct {
+	name    string
+	now     int64
+	rows    []row // of all queues
+	waiting []row
+	due     []row    // oldest first
+	tenants []string // that have waiting rows, sorted
+}
+
+func newThrottledQueue(rows []row, name string) throttledQueue {
+	q := throttledQueue{name: name, now: micros(0), rows: rows}
+	q.waiting = where(rows, func(r row) bool { return r.queue == name && r.state == "accepted" })
+	q.tenants = distinct(each(q.waiting, func(r row) string { return r.tenant }))
+
+	q.due = where(q.waiting, func(r row) bool { return r.at < 0 })
+	slices.SortStableFunc(q.due, func(a, b row) int { return a.at - b.at })
+
+	return q
+}
+
+func ofTenant(tenant string, rows []row) []row {
+	return where(rows, func(r row) bool { return r.tenant == tenant })
+}
+
+func (q throttledQueue) canStart(r row) bool {
+	first, _ := head(q.rows, r.queue, r.orderingKey)
+	inOrder := r.orderingKey == "" || (first == r && !yields(q.rows, r))
+	return r.state == "accepted" && r.at < 0 && inOrder
+}
+
+func (q throttledQueue) checkTenants(tx transaction) {
+	inner := q.tenants[1 : len(q.tenants)-1]
+
+	got := tx.search("tenants", args{"queue": q.name, "now": q.now, "firstTenant": inner[0], "limit": len(inner)})
+
+	require.Len(tx.t, got, len(inner))
+	for i, text := range got {
+		tenant, ready, _ := strings.Cut(text, ":")
+		require.Equal(tx.t, inner[i], tenant)
+
+		// A tenant with many rows may count as ready without a check.
+		hasFewRows := len(ofTenant(tenant, q.waiting)) <= 16
+		wantReady := slices.ContainsFunc(ofTenant(tenant, q.due), q.canStart)
+		if wantReady || hasFewRows {
+			require.Equal(tx.t, bit[wantReady], ready, tenant)
+		}
+	}
+}
+
+func (q throttledQueue) checkNewest(tx transaction) {
+	got := tx.search("newest", args{"queue": q.name, "now": q.now, "limit": 1000})
+
+	want := each(q.due, func(r row) string { return r.tenant + ":" + bit[q.canStart(r)] })
+	requireSame(tx.t, want, got)
+}
+
+func (q throttledQueue) checkOldest(tx transaction) {
+	got := tx.search("oldest", args{"queue": q.name, "now": q.now, "tenant": "t03", "limit": 1000})
+
+	want := each(ofTenant("t03", q.due), func(r row) string { return fmt.Sprint(r.seq, ":", bit[q.canStart(r)]) })
+	require.Equal(tx.t, want, got)
+}
+
+func (q throttledQueue) checkHeads(tx transaction) {
+	const limit = 8
+
+	for _, tenant := range q.tenants {
+		// The columns are the sequence number, whether the row can start, the ordering key, and the key's position.
+		var want []string
+		for _, r := range where(ofTenant(tenant, q.due), func(r row) bool { return r.orderingKey == "" }) {
+			want = append(want, fmt.Sprint(r.seq, ":1::0"))
+		}
+
+		keys := distinct(each(ofTenant(tenant, q.waiting), func(r row) string { return r.orderingKey }))
+		for i, key := range keys[1:min(len(keys), 1+limit)] {
+			r, _ := head(q.rows, q.name, key)
+			want = append(want, fmt.Sprint(r.seq, ":", bit[q.canStart(r) && r.tenant == tenant], ":", key, ":", i+1))
+		}
+
+		got := tx.search("heads", args{"queue": q.name, "now": q.now, "tenant": tenant, "limit": limit, "afterKey": keys[0]})
+
+		requireSame(tx.t, want, got, tenant)
+	}
+}
+
+func (q throttledQueue) checkLeases(tx transaction) {
+	leased := where(q.rows, func(r row) bool { return r.queue != "b" && r.leased() })
+	want := each(leased, func(r row) string {
+		expiredInQueue := r.queue == q.name && r.until < 0
+		return fmt.Sprint(r.seq, ":", r.tenant, ":owner:", bit[expiredInQueue])
+	})
+
+	requireSame(tx.t, want, tx.run("throttle.leases", args{"queue": q.name, "now": q.now}))
+
+	if tx.text(tx.t, "throttle.leases_marked") == "" {
+		return
+	}
+
+	all := "[" + strings.Join(each(q.rows, func(r row) string { return fmt.Sprint(r.seq) }), ",") + "]"
+	for selection, named := range map[string]args{
+		"by number": {"queue": q.name, "now": q.now, "seqs": all, "endsAfter": nil},
+		"by time":   {"queue": q.name, "now": q.now, "seqs": "[]", "endsAfter": 0},
+		"by both":   {"queue": q.name, "now": q.now, "seqs": all, "endsAfter": q.now},
+	} {
+		requireSame(tx.t, want, tx.run("throttle.leases_marked", named), selection)
+	}
+}
+
+// Another transaction may have changed a row since the search, so the statement checks it again.
+func (q throttledQueue) checkLease(tx transaction, state string) {
+	var seqs []int
+	var want []string
+	for _, r := range q.rows[:40] {
+		seqs = append(seqs, r.seq)
+		if r.queue == q.name && r.state == state && r.at < 0 && r.until <= 0 {
+			want = append(want, r.id)
+		}
+	}
+
+	got := tx.run("throttle.lease", args{
+		"queue": q.name, "now": q.now, "seqs": sqlrun.JSON(seqs), "state": state,
+		"owner": "owner", "token": "new", "until": micros(1),
+	})
+
+	require.Len(tx.t, got, len(want))
+	requireSame(tx.t, want, tx.newlyLeased(stored))
 }
 
 func TestB18_RatesBelongToTheirConsumerAndTenant(t *testing.T) {
 	onEachDatabase(t, nil, func(t *testing.T, d database) {
 		require.NoError(t, migrate.Throttle(t.Context(), d.DB, d.Dialect))
 
-		d.try(t, func(tx transaction) {
-			const rates = `[{"tenant":"t","used":1,"expires":%d},{"tenant":"u","used":2,"expires":%d}]`
-			tx.run("throttle.save_rates", 0, "b", 3, fmt.Sprintf(rates, 30, 10))
-			tx.run("throttle.save_rates", 0, "c", 4, fmt.Sprintf(rates, 10, 30))
-			require.Equal(t, []string{"t:1:4"}, tx.run("throttle.rates", 3, "c", `["t"]`))
+		d.subtest(t, "rates of tenants", func(tx transaction) {
+			tx.run("throttle.save_rates", args{
+				"consumer": "b",
+				"now":      3,
+				"rates":    `[{"tenant":"t","used":1,"expires":30},{"tenant":"u","used":2,"expires":10}]`,
+			})
+			tx.run("throttle.save_rates", args{
+				"consumer": "c",
+				"now":      4,
+				"rates":    `[{"tenant":"t","used":1,"expires":10},{"tenant":"u","used":2,"expires":30}]`,
+			})
 
-			tx.run("throttle.purge_rates", 0, "c", 20, 100)
-			require.Equal(t, []string{"u:2:4"}, tx.run("throttle.rates", 3, "c", `["t","u"]`))
-			require.Len(t, tx.run("throttle.rates", 3, "b", `["t","u"]`), 2)
+			// The columns are the tenant, the used starts, and the time of the save.
+			require.Equal(tx.t, []string{"t:1:4"}, tx.run("throttle.rates", args{"consumer": "c", "tenants": `["t"]`}))
 
-			lock := func(consumer string) []string { return tx.query(d.text(t, "throttle.lock"), 8, consumer)[0][:6] }
+			tx.run("throttle.purge_rates", args{"consumer": "c", "now": 20, "limit": 100})
+
+			require.Equal(tx.t, []string{"u:2:4"}, tx.run("throttle.rates", args{"consumer": "c", "tenants": `["t","u"]`}))
+			require.Len(tx.t, tx.run("throttle.rates", args{"consumer": "b", "tenants": `["t","u"]`}), 2)
+		})
+
+		d.subtest(t, "row of the consumer", func(tx transaction) {
+			lock := func(consumer string) (savedColumns []string) {
+				return tx.call(d.statement(tx.t, "throttle.lock"), args{"consumer": consumer})[0][:6]
+			}
 			unused := lock("b")
-			require.Equal(t, unused, lock("c"))
+			require.Equal(tx.t, unused, lock("c"))
 
-			tx.run("throttle.save", 0, "c", 1, 2, 3, "t", "rate", 4)
-			require.Equal(t, []string{"1", "2", "3", "t", "rate", "4"}, lock("c"))
-			require.Equal(t, unused, lock("b"))
+			tx.run("throttle.save", args{
+				"consumer":     "c",
+				"used":         1,
+				"startedAt":    2,
+				"spareWorkers": 3,
+				"lastTenant":   "t",
+				"limitName":    "rate",
+				"limitedAt":    4,
+			})
+
+			require.Equal(tx.t, []string{"1", "2", "3", "t", "rate", "4"}, lock("c"))
+			require.Equal(tx.t, unused, lock("b"))
 		})
 	})
 }

@@ -1,0 +1,135 @@
+package statements
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// args holds the arguments of a statement by name. Durations and times are in microseconds.
+type args map[string]any
+
+// A signature describes how to call a statement. The comments in the dialects' SQL files define it.
+type signature struct {
+	params  string // the names of the arguments, in order
+	columns int    // of the result
+}
+
+// signatures has the statements that the tests run, as "FILE.NAME". For the claims, see [database.claimStatement].
+var signatures = map[string]signature{
+	"batch.find_batch_first": {params: "consumer messages", columns: 3},
+	"inbox.exists":           {params: "consumer id", columns: 1},
+	"inbox.find_first":       {params: "consumer id tenant key", columns: 2},
+
+	"dead.bury":          {params: "consumer id topic payload metadata error failures tenant key"},
+	"dead.fail":          {params: "consumer id topic error increment", columns: 1},
+	"dead.failure_count": {params: "consumer id", columns: 1},
+	"dead.forget":        {params: "consumer id"},
+	"dead.uncount":       {params: "consumer id"},
+	"dead.uncount_last":  {params: "consumer id"},
+
+	"fence.fence":             {params: "leases", columns: 1},
+	"fence.fence_bury":        {params: "seq token error failures", columns: 1},
+	"fence.fence_bury_ledger": {params: "seq token error failures", columns: 1},
+	"fence.fence_ledger":      {params: "leases", columns: 1},
+	"fence.fence_one":         {params: "seq token", columns: 1},
+	"fence.start":             {params: "seq token ownerSuffix", columns: 1},
+
+	"leased.complete_lease": {params: "consumer id token"},
+	"leased.expire":         {params: "lockTimeout consumer id tenant key", columns: 3},
+	"leased.lease":          {params: "consumer id token duration"},
+	"leased.release_lease":  {params: "consumer id token"},
+	"leased.renew_lease":    {params: "consumer id token duration"},
+
+	"lifecycle.failing_for":   {params: "consumer id", columns: 1},
+	"lifecycle.list_copies":   {columns: 3},
+	"lifecycle.lock_record":   {params: "seq token", columns: 8},
+	"lifecycle.retry_leased":  {params: "consumer id seq token", columns: 1},
+	"lifecycle.update_record": {params: "seq queue state tenant key metadata error failures delay"},
+
+	"outbox.claim_marked_one": {params: "owner token duration earliestDue mark", columns: 17},
+	"outbox.complete_claims":  {params: "leases", columns: 1},
+	"outbox.reject":           {params: "leases", columns: 1},
+	"outbox.release":          {params: "leases", columns: 1},
+	"outbox.remove_claims":    {params: "leases", columns: 1},
+	"outbox.renew":            {params: "leases duration", columns: 1},
+
+	"purge.copies":         {columns: 3},
+	"purge.copies_indexed": {columns: 3},
+	"purge.delete_inbox":   {params: "cutoff limit cursor", columns: 4},
+
+	"retry.behind":        {params: "queue id topic payload metadata tenant key orderingKey"},
+	"retry.find_stored":   {params: "queue consumer orderingKeys ids", columns: 2},
+	"retry.leave_backlog": {params: "queue id keyPrefix"},
+	"retry.merge_keys":    {params: "queue topicKey topic"},
+	"retry.postpone": {
+		params: "queue id topic payload metadata error failures tenant key orderingKey " +
+			"delay contentType source occurredAt",
+	},
+	"retry.postpone_again":   {params: "seq token error failures delay", columns: 1},
+	"retry.retried":          {params: "leases"},
+	"retry.summarize_stored": {params: "queue consumer", columns: 2},
+	"retry.topic_head":       {params: "queue orderingKey topic topicKey", columns: 2},
+	"retry.unpostpone":       {params: "queue id"},
+
+	"expiries.back_off": {params: "leases"},
+	"stored.reject":     {params: "leases", columns: 1},
+	"stored.release":    {params: "leases", columns: 1},
+	"stored.renew":      {params: "leases duration", columns: 1},
+
+	"throttle.heads":         {params: "queue now tenant limit afterKey", columns: 4},
+	"throttle.lease":         {params: "queue now seqs state owner token until", columns: 16},
+	"throttle.leases":        {params: "queue now", columns: 4},
+	"throttle.leases_marked": {params: "queue now seqs endsAfter", columns: 4},
+	"throttle.lock":          {params: "consumer", columns: 8},
+	"throttle.newest":        {params: "queue now limit", columns: 2},
+	"throttle.oldest":        {params: "queue now tenant limit", columns: 2},
+	"throttle.purge_rates":   {params: "consumer now limit"},
+	"throttle.rates":         {params: "consumer tenants", columns: 3},
+	"throttle.save":          {params: "consumer used startedAt spareWorkers lastTenant limitName limitedAt"},
+	"throttle.save_rates":    {params: "consumer now rates"},
+	"throttle.tenants":       {params: "queue now firstTenant limit", columns: 2},
+}
+
+// A statement is the SQL of one dialect, with its signature.
+type statement struct {
+	signature
+	name string
+	text string // empty if only other dialects have the statement
+}
+
+func (d database) statement(t *testing.T, name string) statement {
+	require.Contains(t, signatures, name)
+	return statement{signature: signatures[name], name: name, text: d.text(t, name)}
+}
+
+// bind returns the arguments in the statement's order. It fails the test if one is missing or unknown.
+func (s statement) bind(t *testing.T, named args) (values []any) {
+	for param := range strings.FieldsSeq(s.params) {
+		value, found := named[param]
+		require.True(t, found, "%s needs the argument %s", s.name, param)
+		values = append(values, value)
+	}
+
+	require.Len(t, named, len(values), "%s takes only: %s", s.name, s.params)
+	return values
+}
+
+// call returns the result of a statement, as [transaction.query] does.
+func (tx transaction) call(s statement, named args) [][]string {
+	return tx.query(s.text, s.columns, s.bind(tx.t, named)...)
+}
+
+// run returns the result of a statement, with colons between the columns. It skips a statement of other dialects.
+func (tx transaction) run(name string, named args) (result []string) {
+	s := tx.statement(tx.t, name)
+	if s.text == "" {
+		return nil
+	}
+
+	for _, columns := range tx.call(s, named) {
+		result = append(result, strings.Join(columns, ":"))
+	}
+	return result
+}
