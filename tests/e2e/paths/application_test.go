@@ -105,9 +105,11 @@ func (a *application) middleware(p *replica) message.HandlerMiddleware {
 			if a.providerDown.Load() {
 				return next(msg)
 			}
+
 			a.active.Add(1)
 			defer a.active.Add(-1)
-			v := &visit{p, sync.OnceValue(func() action { return a.nextAction(idOf(msg)) })}
+
+			v := &visit{replica: p, action: sync.OnceValue(func() action { return a.nextAction(idOf(msg)) })}
 			msg.SetContext(context.WithValue(msg.Context(), (*visit)(nil), v))
 			return a.admit(idOf(msg), next)(msg)
 		}
@@ -137,10 +139,12 @@ func (a *application) admit(id string, next message.HandlerFunc) message.Handler
 func (a *application) nextAction(id string) (next action) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.runs = append(a.runs, id)
 	if len(a.actions[id]) == 0 {
 		return succeed
 	}
+
 	next = a.actions[id][0]
 	a.actions[id] = a.actions[id][1:]
 	return next
@@ -177,7 +181,9 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	c := &call{application: a, visit: v, msg: msg, tx: tx, output: event()}
 	err := act(c)
 	if tx == nil && err == nil { // a remote call
-		err = v.inbox.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error { return a.write(ctx, "effect", idOf(msg)) })
+		err = v.inbox.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error {
+			return a.write(ctx, "effect", idOf(msg))
+		})
 	}
 
 	return message.Messages{c.output}, err
@@ -211,18 +217,26 @@ func (a *application) recordTransaction(msg *message.Message) *sql.Tx {
 	return tx
 }
 
+// refund is the dead hook. It writes before it fails, so that a failure tests the rollback.
 func (a *application) refund(ctx context.Context, dead inbox.Dead) error {
-	if err := a.write(ctx, "hook", dead.MessageID); err != nil || !a.hookDown.Load() {
+	if err := a.write(ctx, "hook", dead.MessageID); err != nil {
 		return err
 	}
-	return errUnavailable
+
+	if a.hookDown.Load() {
+		return errUnavailable
+	}
+	return nil
 }
 
+// write adds an entry to the ledger, in the context's transaction.
 func (a *application) write(ctx context.Context, kind, id string) error {
 	tx, err := uow.Tx[*sql.Tx](ctx)
-	if err == nil {
-		_, err = tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO ledger VALUES (%d, '%s', '%s')", a.position.Add(1), kind, id))
+	if err != nil {
+		return err
 	}
+
+	_, err = tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO ledger VALUES (%d, '%s', '%s')", a.position.Add(1), kind, id))
 	return err
 }
 

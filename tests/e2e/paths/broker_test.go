@@ -42,7 +42,7 @@ func (b *broker) TransportProperties(string) transport.Properties {
 }
 
 func (b *broker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	s := &subscription{ctx, make(chan *message.Message), make(chan struct{})}
+	s := &subscription{ctx: ctx, messages: make(chan *message.Message), replaced: make(chan struct{})}
 	if previous := b.newest.Swap(s); previous != nil {
 		close(previous.replaced)
 	}
@@ -85,6 +85,7 @@ func (b *broker) deliver(msg *message.Message) (removed bool) {
 	msg.Payload = bytes.Clone(msg.Payload)
 	msg.SetContext(ctx)
 
+	// After the send, out is nil, so the loop waits only for the result.
 	for out := s.messages; ; out = nil {
 		select {
 		case out <- msg:

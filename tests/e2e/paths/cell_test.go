@@ -40,7 +40,8 @@ type cell struct {
 	extras     []string // the messages that the path or mode adds
 	repetition int      // see coordinates.check
 	paused     bool
-	// shortTimeouts is set if timeouts are so short that any delivery can exceed them on a busy machine. Runs are then not compared.
+	// shortTimeouts is set if timeouts are so short that any delivery can exceed them on a busy machine.
+	// Runs are then not compared.
 	shortTimeouts  bool
 	missesNeighbor bool   // the story delays the message until its neighbor has finished
 	finish         func() // lets a stalled delivery proceed
@@ -48,10 +49,16 @@ type cell struct {
 }
 
 func newCell(t *testing.T, at coordinates, db *harness.Database, repetition int) *cell {
-	c := &cell{coordinates: at, db: db, repetition: repetition, log: testlog.New(), application: &application{
-		t: t, broker: &broker{}, subscriber: at.mode.config, actions: map[string][]action{"a": at.scenario.handler},
-		stalled: make(chan struct{}, 1), proceed: make(chan struct{}), evidence: evidence{transactions: map[string][]*sql.Tx{}},
-	}}
+	app := &application{
+		t:          t,
+		broker:     &broker{},
+		subscriber: at.mode.config,
+		actions:    map[string][]action{"a": at.scenario.handler},
+		stalled:    make(chan struct{}, 1),
+		proceed:    make(chan struct{}),
+		evidence:   evidence{transactions: map[string][]*sql.Tx{}},
+	}
+	c := &cell{coordinates: at, application: app, db: db, repetition: repetition, log: testlog.New()}
 
 	c.a = c.payment("a")
 	c.finish = sync.OnceFunc(func() { close(c.proceed) })
@@ -64,6 +71,7 @@ func newCell(t *testing.T, at coordinates, db *harness.Database, repetition int)
 	c.subscriber.IdempotencyKey = func(msg *message.Message) (string, string) {
 		return msg.Metadata.Get("tenant"), msg.Metadata.Get("key")
 	}
+
 	c.step(at.path.given)
 	c.step(at.scenario.given)
 
@@ -108,16 +116,7 @@ func (c *cell) run() bool {
 
 	c.step(c.scenario.waiting)
 
-	c.mu.Lock()
-	c.evidence.fromBroker = nil
-
-	if c.mode.shares() {
-		c.rendezvous = &rendezvous{timeout: c.slack(), both: make(chan struct{})}
-	}
-
-	clear(c.evidence.transactions)
-	c.mu.Unlock()
-
+	c.prepareRelease()
 	c.path.release(c, messages...)
 
 	if c.scenario.running != nil {
@@ -137,6 +136,20 @@ func (c *cell) run() bool {
 	return tookMode && (!c.shortTimeouts || c.hasStalled())
 }
 
+// prepareRelease forgets the deliveries that put the messages on their path, and lets the next ones meet.
+func (c *cell) prepareRelease() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.evidence.fromBroker = nil
+	clear(c.evidence.transactions)
+
+	if c.mode.shares() {
+		c.rendezvous = &rendezvous{timeout: c.slack(), both: make(chan struct{})}
+	}
+}
+
+// checkEvidence requires that "a" took the cell's path and mode. It returns false if "a" only missed its neighbor.
 func (c *cell) checkEvidence() (tookMode bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,9 +202,13 @@ func (c *cell) settle() {
 // idle reports whether no message is unacked, leased or due. It reads the table, because the store's methods give no
 // consistent view of several messages.
 func (c *cell) idle() bool {
-	const due = `SELECT seq FROM inbox_stored AS s WHERE state = 'leased' OR state = 'accepted' AND due_at < %[1]s AND %[2]t AND NOT EXISTS (
-		SELECT 1 FROM inbox_stored AS e WHERE e.ordering_key = s.ordering_key AND e.seq < s.seq AND e.state = 'accepted' AND e.due_at >= %[1]s)`
-	return c.broker.unacked.Load() == 0 && c.query(fmt.Sprintf(due, c.timestamp(2*time.Minute), !c.paused)) == nil
+	const due = `SELECT seq FROM inbox_stored AS s
+		WHERE state = 'leased' OR state = 'accepted' AND due_at < %[1]s AND %[2]t AND NOT EXISTS (
+			SELECT 1 FROM inbox_stored AS e
+			WHERE e.ordering_key = s.ordering_key AND e.seq < s.seq AND e.state = 'accepted' AND e.due_at >= %[1]s)`
+
+	soon := c.timestamp(2 * time.Minute)
+	return c.broker.unacked.Load() == 0 && c.query(fmt.Sprintf(due, soon, !c.paused)) == nil
 }
 
 // timestamp returns the SQL for the time d from now.
@@ -205,7 +222,9 @@ func (c *cell) timestamp(d time.Duration) string {
 func (c *cell) query(statement string) (column []string) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), queryTimeout)
 	defer cancel()
-	require.NoError(c.t, sqlx.NewDb(c.db.DB, c.db.Engine).SelectContext(ctx, &column, statement), "a hung handler may hold the only connection")
+
+	err := sqlx.NewDb(c.db.DB, c.db.Engine).SelectContext(ctx, &column, statement)
+	require.NoError(c.t, err, "a hung handler may hold the only connection")
 	return column
 }
 
@@ -220,6 +239,7 @@ func (c *cell) retryExtras() {
 	}
 }
 
+// outcome stops the replicas, and returns what has happened to the messages of the story.
 func (c *cell) outcome() outcome {
 	c.settle()
 	if c.shortTimeouts {
@@ -227,9 +247,9 @@ func (c *cell) outcome() outcome {
 	}
 
 	c.stopAll()
-	story := func(ids []string) string {
-		return strings.Join(slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(c.extras, id) }), " ")
-	}
+
+	isExtra := func(id string) bool { return slices.Contains(c.extras, id) }
+	story := func(ids []string) string { return strings.Join(slices.DeleteFunc(slices.Clone(ids), isExtra), " ") }
 	events := func(topic string) []string {
 		return c.query("SELECT payload FROM outbox_messages WHERE topic = '" + topic + "' ORDER BY seq")
 	}
@@ -239,7 +259,8 @@ func (c *cell) outcome() outcome {
 
 	effects := c.query("SELECT id FROM ledger WHERE kind = 'effect' ORDER BY position")
 	for _, ids := range [][]string{effects, output} {
-		require.ElementsMatch(c.t, append(strings.Fields(story(ids)), c.extras...), ids, "each healthy message takes effect once")
+		want := append(strings.Fields(story(ids)), c.extras...)
+		require.ElementsMatch(c.t, want, ids, "each healthy message takes effect once")
 	}
 
 	if c.shortTimeouts {
@@ -247,8 +268,12 @@ func (c *cell) outcome() outcome {
 	}
 
 	return outcome{
-		runs: story(c.runs), effects: story(effects), events: story(output),
+		runs:    story(c.runs),
+		effects: story(effects),
+		events:  story(output),
 		hooks:   strings.Join(c.query("SELECT id FROM ledger WHERE kind = 'hook' ORDER BY position"), " "),
-		letters: strings.Join(c.letters.IDs(), " "), states: c.states(), seen: strings.Join(slices.Compact(c.seen), "; "),
+		letters: strings.Join(c.letters.IDs(), " "),
+		states:  c.states(),
+		seen:    observations(slices.Compact(c.seen)...),
 	}
 }

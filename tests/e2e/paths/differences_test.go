@@ -36,19 +36,22 @@ type difference struct {
 
 var differences = []difference{
 	{
-		scope:  scope{paths: acceptedQueue},
-		rule:   "A waiting or retrying message reserves its ID and idempotency key, so its duplicates are skipped. On other paths, a duplicate can run instead.",
-		reason: "Accept must report duplicates immediately. A broker's retry reserves nothing, so that a corrected resend can run.",
+		scope: scope{paths: acceptedQueue},
+		rule: "A waiting or retrying message reserves its ID and idempotency key, so its duplicates are skipped. " +
+			"On other paths, a duplicate can run instead.",
+		reason: "Accept must report duplicates immediately. " +
+			"A broker's retry reserves nothing, so that a corrected resend can run.",
 		changes: map[string]outcome{
 			"A2 twin of a waiting message that is declined":    {runs: "a", effects: none, events: none, states: "a dead"},
 			"A2 B14 twin of a retrying message":                {runs: "a a", effects: none, events: none, hooks: "a", states: "a dead"},
-			"A6 accepted twin of a running message that fails": once("a a"),
+			"A6 accepted twin of a running message that fails": once(outcome{runs: "a a"}),
 			"B11 copy of a retrying message":                   {seen: "a retrying(1)"},
 		},
 	},
 	{
-		scope:  scope{paths: acceptedQueue},
-		rule:   "The message keeps its idempotency key, even after an edit. On other paths, the key is computed again.",
+		scope: scope{paths: acceptedQueue},
+		rule: "The message keeps its idempotency key, even after an edit. " +
+			"On other paths, the key is computed again.",
 		reason: "The key belongs to the envelope, and the handler has no function that computes it.",
 		changes: map[string]outcome{
 			"A11 key becomes invalid": {hooks: none, seen: "a processed"},
@@ -56,29 +59,36 @@ var differences = []difference{
 		},
 	},
 	{
-		scope:   scope{paths: acceptedQueue},
-		rule:    "`HandleTimeout` cancels the handler. Other paths have a time limit only if the subscriber cancels deliveries at an ack deadline.",
-		reason:  "No broker times out these messages. A retry must have as much time as its first delivery.",
-		changes: map[string]outcome{"B12 handler exceeds HandleTimeout": {effects: none, events: none, states: "a retrying(1)"}},
+		scope: scope{paths: acceptedQueue},
+		rule: "`HandleTimeout` cancels the handler. " +
+			"Other paths have a time limit only if the subscriber cancels deliveries at an ack deadline.",
+		reason: "No broker times out these messages. A retry must have as much time as its first delivery.",
+		changes: map[string]outcome{
+			"B12 handler exceeds HandleTimeout": {effects: none, events: none, states: "a retrying(1)"},
+		},
 	},
 	{
-		scope:  scope{paths: "retried, replayed, " + acceptedQueue},
-		rule:   "If the dead-letter topic or a middleware swallows the error, the message also becomes dead, and **the dead hook runs**. On other paths, the inbox keeps nothing.",
-		reason: "The inbox has taken responsibility for the message, and released programs compensate each of its dead letters.",
+		scope: scope{paths: "retried, replayed, " + acceptedQueue},
+		rule: "If the dead-letter topic or a middleware swallows the error, the message also becomes dead, and " +
+			"**the dead hook runs**. On other paths, the inbox keeps nothing.",
+		reason: "The inbox has taken responsibility for the message, and released programs compensate each of its " +
+			"dead letters.",
 		changes: map[string]outcome{
 			"A28 middleware swallows the error": {hooks: "a", states: "a dead"},
 			"B6 dead-letter topic and requeue":  {hooks: "a", seen: "100 from payments [a dead]"},
 		},
 	},
 	{
-		scope:   scope{paths: "retried, replayed"},
-		rule:    "If a middleware drops a message that it passed on earlier, the message becomes dead without the hook.",
+		scope: scope{paths: "retried, replayed"},
+		rule: "If a middleware drops a message that it passed on earlier, the message becomes dead without the " +
+			"hook.",
 		reason:  "A deduplicating middleware would otherwise lose the message.",
 		changes: map[string]outcome{"A28 middleware drops the message": {seen: "a dead"}},
 	},
 	{
-		scope:   scope{paths: acceptedQueue},
-		rule:    "If a middleware drops a new message, `Find` reports it as processed. As on every path, a duplicate can still run.",
+		scope: scope{paths: acceptedQueue},
+		rule: "If a middleware drops a new message, `Find` reports it as processed. " +
+			"As on every path, a duplicate can still run.",
 		reason:  "The stored row needs a final state.",
 		changes: map[string]outcome{"A28 middleware drops the message": {seen: "a processed"}},
 	},
@@ -89,28 +99,37 @@ var differences = []difference{
 		changes: map[string]outcome{"B12 context value": {seen: "<nil>"}},
 	},
 	{
-		scope:   scope{paths: brokers},
-		rule:    "A delivery that stalls before its handler can still run after a redelivery has failed or become dead, like any duplicate. On other paths, it has lost its lease.",
-		reason:  "The inbox cannot tell a stalled delivery from a producer's resend.",
-		changes: map[string]outcome{"B4 B14 late start after a takeover that was declined": once("a a")},
+		scope: scope{paths: brokers},
+		rule: "A delivery that stalls before its handler can still run after a redelivery has failed or become " +
+			"dead, like any duplicate. On other paths, it has lost its lease.",
+		reason: "The inbox cannot tell a stalled delivery from a producer's resend.",
+		changes: map[string]outcome{
+			"B4 B14 late start after a takeover that was declined": once(outcome{runs: "a a"}),
+		},
 	},
 	{
-		scope:   scope{paths: brokers},
-		rule:    "With `CountBeforeStart`, a failure after a crash counts no further attempt if it comes sooner than the schedule allows.",
+		scope: scope{paths: brokers},
+		rule: "With `CountBeforeStart`, a failure after a crash counts no further attempt if it comes sooner than " +
+			"the schedule allows.",
 		reason:  "The inbox cannot tell a crash from a running duplicate, and duplicates must not use up the attempts.",
 		changes: map[string]outcome{"B6 B17 failure after a counted crash": {seen: "a retrying(1)"}},
 	},
 	{
-		scope:   scope{paths: "accepted"},
-		rule:    "Metadata must be text, and nil and empty payloads are not distinguished.",
-		reason:  "The row has no delivery header, so the driver decides.",
-		changes: map[string]outcome{"B11 nil payload": {seen: "nil and empty are confused"}, "B11 empty payload": {seen: "nil and empty are confused"}},
+		scope:  scope{paths: "accepted"},
+		rule:   "Metadata must be text, and nil and empty payloads are not distinguished.",
+		reason: "The row has no delivery header, so the driver decides.",
+		changes: map[string]outcome{
+			"B11 nil payload":   {seen: "nil and empty are confused"},
+			"B11 empty payload": {seen: "nil and empty are confused"},
+		},
 	},
 	{
-		scope:   scope{paths: "intake"},
-		rule:    "Immediate retries are off.",
-		reason:  "They would exceed the throttle's rate.",
-		changes: map[string]outcome{"A12 immediate retries": {runs: "a", effects: none, events: none, states: "a retrying(1)"}},
+		scope:  scope{paths: "intake"},
+		rule:   "Immediate retries are off.",
+		reason: "They would exceed the throttle's rate.",
+		changes: map[string]outcome{
+			"A12 immediate retries": {runs: "a", effects: none, events: none, states: "a retrying(1)"},
+		},
 	},
 	{
 		scope:    scope{paths: retryQueue, modes: "shared"},
@@ -123,14 +142,18 @@ var differences = []difference{
 		rule:   "If a delivery fails, the handler's outgoing messages are discarded, but its other effects remain.",
 		reason: "The handler has no transaction.",
 		changes: map[string]outcome{
-			"A10 invalid output": {effects: "a"}, "A5 success after a timeout": {effects: "a"}, "B6 nack": {effects: "a"},
+			"A10 invalid output":         {effects: "a"},
+			"A5 success after a timeout": {effects: "a"},
+			"B6 nack":                    {effects: "a"},
 		},
 	},
 	{
-		scope:   scope{modes: "leased"},
-		rule:    "`Accept` skips a duplicate of a running message, even if that message then fails or becomes dead.",
-		reason:  "The lease is a committed reservation, so Accept has no lock to wait for.",
-		changes: map[string]outcome{"A6 accepted twin of a running message that fails": once("a a")},
+		scope:  scope{modes: "leased"},
+		rule:   "`Accept` skips a duplicate of a running message, even if that message then fails or becomes dead.",
+		reason: "The lease is a committed reservation, so Accept has no lock to wait for.",
+		changes: map[string]outcome{
+			"A6 accepted twin of a running message that fails": once(outcome{runs: "a a"}),
+		},
 	},
 }
 
@@ -141,21 +164,49 @@ type requirement struct {
 }
 
 var (
-	anyHandler       = &requirement{scope{"intake", "shared, batch"}, "The router rejects a throttled handler in these modes."}
-	storedMessage    = &requirement{scope{paths: brokers}, "The inbox has no row and no lease for a message that waits in its broker or in a middleware."}
-	contextValue     = &requirement{scope{paths: "paused"}, "The router holds such a message instead of storing it."}
-	binaryMetadata   = &requirement{scope{paths: "accepted"}, "Accept rejects the envelope."}
-	countBeforeStart = &requirement{scope{modes: "shared"}, "The router rejects CountBeforeStart with Batch."}
-	batchHandler     = &requirement{scope{modes: "transactional, shared, leased"}, "The handler gets a single message."}
-	transaction      = &requirement{scope{modes: "leased"}, "The handler has no transaction."}
-	intake           = &requirement{scope{paths: brokers + ", accepted, " + retryQueue}, "The message passes no intake."}
-	noTransaction    = &requirement{scope{modes: "transactional, shared, batch"}, "The transaction locks the message until the handler returns."}
+	anyHandler = &requirement{
+		excludes: scope{paths: "intake", modes: "shared, batch"},
+		reason:   "The router rejects a throttled handler in these modes.",
+	}
+	storedMessage = &requirement{
+		excludes: scope{paths: brokers},
+		reason:   "The inbox has no row and no lease for a message that waits in its broker or in a middleware.",
+	}
+	contextValue = &requirement{
+		excludes: scope{paths: "paused"},
+		reason:   "The router holds such a message instead of storing it.",
+	}
+	binaryMetadata = &requirement{
+		excludes: scope{paths: "accepted"},
+		reason:   "Accept rejects the envelope.",
+	}
+	countBeforeStart = &requirement{
+		excludes: scope{modes: "shared"},
+		reason:   "The router rejects CountBeforeStart with Batch.",
+	}
+	batchHandler = &requirement{
+		excludes: scope{modes: "transactional, shared, leased"},
+		reason:   "The handler gets a single message.",
+	}
+	transaction = &requirement{
+		excludes: scope{modes: "leased"},
+		reason:   "The handler has no transaction.",
+	}
+	intake = &requirement{
+		excludes: scope{paths: brokers + ", accepted, " + retryQueue},
+		reason:   "The message passes no intake.",
+	}
+	noTransaction = &requirement{
+		excludes: scope{modes: "transactional, shared, batch"},
+		reason:   "The transaction locks the message until the handler returns.",
+	}
 )
 
 func (at coordinates) impossible() bool {
 	return anyHandler.excludes.has(at) || (at.scenario.needs != nil && at.scenario.needs.excludes.has(at))
 }
 
+// want returns the scenario's outcome, with the differences that apply to the cell.
 func (at coordinates) want() outcome {
 	want := at.scenario.want
 	for _, d := range differences {
@@ -166,8 +217,10 @@ func (at coordinates) want() outcome {
 	return want
 }
 
+// shares reports whether "a" must share a transaction with its neighbor.
 func (at coordinates) shares() bool {
-	return at.mode.shares() && !slices.ContainsFunc(differences, func(d difference) bool { return d.separate && d.has(at) })
+	separate := slices.ContainsFunc(differences, func(d difference) bool { return d.separate && d.has(at) })
+	return at.mode.shares() && !separate
 }
 
 func TestEveryDifferenceChangesACell(t *testing.T) {
@@ -194,5 +247,6 @@ func TestManualListsTheDifferences(t *testing.T) {
 	require.NoError(t, err)
 	table := regexp.MustCompile(`\| Paths .*\n(\|.*\n)+`).FindString(strings.ReplaceAll(string(page), "\r", ""))
 	withoutLinks := regexp.MustCompile(`\[(.*?)\]\(.*?\)`).ReplaceAllString(table, "$1")
+
 	require.Equal(t, want, withoutLinks)
 }

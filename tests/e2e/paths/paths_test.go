@@ -33,8 +33,11 @@ var paths = []path{
 		release: func(c *cell, messages ...*message.Message) { c.broker.publish(messages...) },
 	},
 	{
-		name: "retried", waits: "retrying", state: inbox.StateWaiting, attempts: 1,
-		enter: func(c *cell, messages ...*message.Message) { c.start(); c.sendFailing(messages...) },
+		name: "retried",
+		enter: func(c *cell, messages ...*message.Message) {
+			c.start()
+			c.sendFailing(messages...)
+		},
 		release: func(c *cell, messages ...*message.Message) {
 			if c.mode.batch { // a process does not batch a message that it has seen fail
 				c.stop()
@@ -42,13 +45,20 @@ var paths = []path{
 			}
 			c.retryNow(message.Messages(messages).IDs()...)
 		},
+		waits:    "retrying",
+		state:    inbox.StateWaiting,
+		attempts: 1,
 	},
 	{
-		name: "paused", waits: "paused", state: inbox.StateWaiting,
-		enter: sendDuringPause, release: resume,
+		name:    "paused",
+		enter:   sendDuringPause,
+		release: resume,
+		waits:   "paused",
+		state:   inbox.StateWaiting,
 	},
 	{
-		name: "blocked", waits: "blocked", state: inbox.StateWaiting, given: ordered,
+		name:  "blocked",
+		given: ordered,
 		enter: func(c *cell, messages ...*message.Message) {
 			c.start()
 			for _, msg := range messages {
@@ -57,9 +67,11 @@ var paths = []path{
 			c.send(messages...)
 		},
 		release: func(c *cell, _ ...*message.Message) { c.retryNow("before-a", "before-"+neighbor) },
+		waits:   "blocked",
+		state:   inbox.StateWaiting,
 	},
 	{
-		name: "replayed", waits: "paused", state: inbox.StateAccepted,
+		name: "replayed",
 		enter: func(c *cell, messages ...*message.Message) {
 			c.start()
 			c.sendFailing(messages...)
@@ -68,14 +80,24 @@ var paths = []path{
 			c.replayAll()
 		},
 		release: resume,
+		waits:   "paused",
+		state:   inbox.StateAccepted,
 	},
 	{
-		name: "accepted", waits: "paused", state: inbox.StateAccepted, accepts: true,
-		enter: sendDuringPause, release: resume,
+		name:    "accepted",
+		enter:   sendDuringPause,
+		release: resume,
+		waits:   "paused",
+		state:   inbox.StateAccepted,
+		accepts: true,
 	},
 	{
-		name: "intake", waits: "paused", state: inbox.StateAccepted, throttled: true,
-		enter: sendDuringPause, release: resume,
+		name:      "intake",
+		enter:     sendDuringPause,
+		release:   resume,
+		waits:     "paused",
+		state:     inbox.StateAccepted,
+		throttled: true,
 	},
 }
 

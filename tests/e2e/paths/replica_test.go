@@ -85,13 +85,16 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 	subscriber := router.Configure(c.broker, settings)
 	if c.path.throttled {
 		r.AddConsumerHandler("intake", topic, subscriber, c.intake(p))
-		throttled, err := throttle.NewSubscriber(p.inbox, throttle.Config{Consumer: consumer, Total: throttle.Rule{Running: 4}})
+
+		limits := throttle.Config{Consumer: consumer, Total: throttle.Rule{Running: 4}}
+		throttled, err := throttle.NewSubscriber(p.inbox, limits)
 		require.NoError(c.t, err)
 		subscriber = router.Configure(throttled, c.mode.config)
 	}
 
 	if c.mode.batch {
-		return r.AddBatchHandler(consumer, topic, subscriber, router.BatchConfig{MaxMessages: 2, Wait: c.slack() / 20, PublishTopic: returned}, c.handleBatch)
+		batch := router.BatchConfig{MaxMessages: 2, Wait: c.slack() / 20, PublishTopic: returned}
+		return r.AddBatchHandler(consumer, topic, subscriber, batch, c.handleBatch)
 	}
 
 	return r.AddHandler(consumer, topic, subscriber, returned, nil, c.handle)
@@ -147,7 +150,7 @@ func (l *link) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) 
 		l.frozen.RUnlock()
 		return nil, err
 	}
-	return &linkConn{conn, l, visitIn(ctx), sync.OnceFunc(l.frozen.RUnlock)}, nil
+	return &linkConn{Conn: conn, link: l, visit: visitIn(ctx), end: sync.OnceFunc(l.frozen.RUnlock)}, nil
 }
 
 func (l *link) Ping(ctx context.Context) error {
@@ -170,7 +173,10 @@ type linkConn struct {
 
 func (c *linkConn) Commit(ctx context.Context) error {
 	defer c.end()
-	if b := c.link.breaks.Load(); b != nil && (b.after.tx == c.Native() || b.after.visit == c.visit) && c.link.breaks.CompareAndSwap(b, nil) {
+
+	b := c.link.breaks.Load()
+	followsCall := b != nil && (b.after.tx == c.Native() || b.after.visit == c.visit)
+	if followsCall && c.link.breaks.CompareAndSwap(b, nil) {
 		return b.commit(c.Conn)
 	}
 	return c.Conn.Commit(ctx)

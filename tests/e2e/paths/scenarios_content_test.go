@@ -22,10 +22,18 @@ var contentScenarios = []scenario{
 		name: "B12 C12 content and trace",
 		given: func(c *cell) {
 			c.a.Payload = []byte("\x00\xff{")
-			maps.Copy(c.a.Metadata, message.Metadata{"traceparent": "00-" + traceID + "-00f067aa0ba902b7-01", "correlation_id": "checkout", "Größe": "", "quote": `"\`})
+			maps.Copy(c.a.Metadata, message.Metadata{
+				"traceparent":    "00-" + traceID + "-00f067aa0ba902b7-01",
+				"correlation_id": "checkout",
+				"Größe":          "",
+				"quote":          `"\`,
+			})
+
 			c.script("a", func(h *call) error {
 				ctx := h.msg.Context()
-				h.see("%s on %s, trace %s", compare(c.a, h.msg.Payload, h.msg.Metadata), message.SubscribeTopicFromCtx(ctx), trace.SpanContextFromContext(ctx).TraceID())
+				content := compare(c.a, h.msg.Payload, h.msg.Metadata)
+				span := trace.SpanContextFromContext(ctx)
+				h.see("%s on %s, trace %s", content, message.SubscribeTopicFromCtx(ctx), span.TraceID())
 				return nil
 			})
 		},
@@ -36,24 +44,41 @@ var contentScenarios = []scenario{
 			for _, row := range rows {
 				row, err := c.outbox.Read(c.t.Context(), row.Seq)
 				require.NoError(c.t, err)
-				if e, m := row.Envelope, row.Envelope.Message; string(m.Payload) == "a" {
-					c.see("%s for %s in %s, traced: %t", e.Topic, e.Tenant, m.Metadata.Get("correlation_id"), strings.Contains(m.Metadata.Get("traceparent"), traceID))
+
+				event := row.Envelope
+				if string(event.Message.Payload) == "a" {
+					correlationID := event.Message.Metadata.Get("correlation_id")
+					traced := strings.Contains(event.Message.Metadata.Get("traceparent"), traceID)
+					c.see("%s for %s in %s, traced: %t", event.Topic, event.Tenant, correlationID, traced)
 				}
 			}
 		},
-		want: once("a", "unchanged on payments, trace "+traceID, "published for acme in checkout, traced: true", "returned for acme in checkout, traced: true"),
+		want: once(outcome{
+			runs: "a",
+			seen: observations(
+				"unchanged on payments, trace "+traceID,
+				"published for acme in checkout, traced: true",
+				"returned for acme in checkout, traced: true",
+			),
+		}),
 	},
-	keepsNil("B11 nil payload", nil, []byte{}),
-	keepsNil("B11 empty payload", []byte{}, nil),
-	keepsContent("B11 modified message", nil, func(*cell) {}),
-	keepsContent("B11 binary metadata", binaryMetadata, func(c *cell) { c.a.Metadata.Set("signature", "\x00\xff") }),
+	keepsNil("B11 nil payload", payloads{first: nil, later: []byte{}}),
+	keepsNil("B11 empty payload", payloads{first: []byte{}, later: nil}),
+	keepsContent(scenario{name: "B11 modified message"}),
+	keepsContent(scenario{
+		name:  "B11 binary metadata",
+		needs: binaryMetadata,
+		given: func(c *cell) { c.a.Metadata.Set("signature", "\x00\xff") },
+	}),
 	{
-		name: "B12 context value", needs: contextValue, given: func(c *cell) { c.broker.setsValue = true },
+		name:  "B12 context value",
+		needs: contextValue,
+		given: func(c *cell) { c.broker.setsValue = true },
 		handler: []action{func(c *call) error {
 			c.see("%v", c.msg.Context().Value(fromBroker{}))
 			return nil
 		}},
-		want: once("a", "true"),
+		want: once(outcome{runs: "a", seen: "true"}),
 	},
 	{
 		name: "A10 invalid output",
@@ -65,17 +90,18 @@ var contentScenarios = []scenario{
 	},
 }
 
-// keepsContent returns a scenario in which a handler modifies its message, which is then retried, dead and replayed.
-func keepsContent(name string, needs *requirement, set func(*cell)) scenario {
+// keepsContent completes a scenario: a handler modifies its message, which is then retried, dead and replayed.
+func keepsContent(base scenario) scenario {
 	return scenario{
-		name: name, needs: needs,
+		name:  base.name,
+		needs: base.needs,
 		given: func(c *cell) {
-			set(c)
+			c.step(base.given)
 
 			modify := func(act action) action {
 				return func(h *call) error {
 					h.see("%s", compare(c.a, h.msg.Payload, h.msg.Metadata))
-					with(h.msg, "key", "modified").Payload = []byte("modified")
+					withMetadata(h.msg, "key", "modified").Payload = []byte("modified")
 					return act(h)
 				}
 			}
@@ -86,16 +112,22 @@ func keepsContent(name string, needs *requirement, set func(*cell)) scenario {
 				return c.refund(ctx, dead)
 			}
 		},
-		then: func(c *cell) { c.retry(); c.replay() },
-		want: once("a a a", "unchanged").but(outcome{hooks: "a"}),
+		then: func(c *cell) {
+			c.retry()
+			c.replay()
+		},
+		want: once(outcome{runs: "a a a", hooks: "a", seen: "unchanged"}),
 	}
 }
 
+// payloads holds the payloads of "a" and a later message.
+type payloads struct{ first, later []byte }
+
 // keepsNil returns a scenario that checks whether the payloads of "a" and a later message stay distinct.
-func keepsNil(name string, payload, other []byte) scenario {
-	expect := func(sent []byte) action {
+func keepsNil(name string, sent payloads) scenario {
+	expect := func(payload []byte) action {
 		return func(c *call) error {
-			if (sent == nil) != (c.msg.Payload == nil) {
+			if (payload == nil) != (c.msg.Payload == nil) {
 				c.see("nil and empty are confused")
 			}
 			return nil
@@ -103,14 +135,16 @@ func keepsNil(name string, payload, other []byte) scenario {
 	}
 
 	return scenario{
-		name: name, given: func(c *cell) { c.a.Payload = payload }, handler: []action{expect(payload)},
+		name:    name,
+		given:   func(c *cell) { c.a.Payload = sent.first },
+		handler: []action{expect(sent.first)},
 		then: func(c *cell) {
-			b := c.extra("b", "other")
-			b.Payload = other
-			c.script("b", expect(other))
+			b := c.extra("b", otherAccount)
+			b.Payload = sent.later
+			c.script("b", expect(sent.later))
 			c.send(b)
 		},
-		want: once("a"),
+		want: once(outcome{runs: "a"}),
 	}
 }
 
@@ -118,7 +152,9 @@ func keepsNil(name string, payload, other []byte) scenario {
 func compare(sent *message.Message, payload []byte, metadata map[string]string) string {
 	metadata = maps.Clone(metadata)
 	maps.DeleteFunc(metadata, func(key, _ string) bool {
-		return strings.HasPrefix(strings.TrimPrefix(key, "_"), "watermill") || (key == "traceparent" && sent.Metadata[key] == "")
+		internal := strings.HasPrefix(strings.TrimPrefix(key, "_"), "watermill")
+		addedTrace := key == "traceparent" && sent.Metadata[key] == ""
+		return internal || addedTrace
 	})
 
 	switch {

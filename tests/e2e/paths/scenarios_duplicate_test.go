@@ -6,18 +6,27 @@ import "github.com/ThreeDotsLabs/watermill/message"
 var duplicateScenarios = []scenario{
 	{
 		name: "A1 A2 duplicates of a processed message",
-		then: func(c *cell) { c.resend(); c.send(with(with(c.payment("A"), "key", "key-a"), "tenant", "other")) },
+		then: func(c *cell) {
+			c.resend()
+			sameKey := withMetadata(c.payment("A"), "key", "key-a")
+			c.send(withMetadata(sameKey, "tenant", "other"))
+		},
 		want: outcome{runs: "a A", effects: "a A", events: "a A", states: "a processed, A processed"},
 	},
 	{
-		name: "A1 MessageID", handler: []action{fail, decline},
+		name: "A1 MessageID",
 		given: func(c *cell) {
 			c.subscriber.MessageID = idOf
 			c.subscriber.IdempotencyKey = nil
 			c.broker.newUUIDs = true
 		},
-		then: func(c *cell) { c.retry(); c.replay(); c.sendBothWays(c.a) },
-		want: once("a a a").but(outcome{hooks: "a"}),
+		handler: []action{fail, decline},
+		then: func(c *cell) {
+			c.retry()
+			c.replay()
+			c.sendBothWays(c.a)
+		},
+		want: once(outcome{runs: "a a a", hooks: "a"}),
 	},
 	{
 		name: "A11 key becomes invalid",
@@ -31,69 +40,125 @@ var duplicateScenarios = []scenario{
 			}
 		},
 		waiting: func(c *cell) { c.keyInvalid.Store(true) },
-		then:    func(c *cell) { c.seeStates(); c.keyInvalid.Store(false); c.replayAll(); c.resend() },
-		want:    once("a", "a dead").but(outcome{hooks: "a"}),
+		then: func(c *cell) {
+			c.seeStates()
+			c.keyInvalid.Store(false)
+			c.replayAll()
+			c.resend()
+		},
+		want: once(outcome{runs: "a", hooks: "a", seen: "a dead"}),
 	},
 	{
-		name: "B11 copy of a waiting message", needs: storedMessage,
+		name:  "B11 copy of a waiting message",
+		needs: storedMessage,
 		waiting: func(c *cell) {
 			c.providerDown.Store(true) // a copy that runs must not finish the message
 			defer c.providerDown.Store(false)
 			c.sendBothWays(c.a)
 		},
-		want: once("a"),
+		want: once(outcome{runs: "a"}),
 	},
 	{
-		name: "A2 twin of a waiting message", needs: storedMessage, given: ordered,
+		name:    "A2 twin of a waiting message",
+		needs:   storedMessage,
+		given:   ordered,
 		waiting: func(c *cell) { c.send(c.twin()) },
-		want:    once("a"),
+		want:    once(outcome{runs: "a"}),
 	},
 	{
-		name: "A2 twin of a waiting message that is declined", needs: storedMessage, given: ordered, handler: []action{decline},
+		name:    "A2 twin of a waiting message that is declined",
+		needs:   storedMessage,
+		given:   ordered,
+		handler: []action{decline},
 		waiting: func(c *cell) { c.send(c.twin()) },
-		want:    outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a dead, twin processed"},
-	},
-	{
-		name: "A6 duplicates of a running message", handler: []action{stallThen(succeed)},
-		running: func(c *cell) {
-			c.meanwhile(func() { c.broker.publish(c.a, c.twin()); c.accept(c.a); c.accept(c.twin()) })
+		want: outcome{
+			runs:    "a twin",
+			effects: "twin",
+			events:  "twin",
+			hooks:   "a",
+			states:  "a dead, twin processed",
 		},
-		want: once("a"),
 	},
 	{
-		name: "A6 accepted twin of a running message that fails", handler: []action{stallThen(fail)},
-		running: func(c *cell) { c.meanwhile(func() { c.accept(with(c.twin(), "account", "other")) }) },
+		name:    "A6 duplicates of a running message",
+		handler: []action{stallThen(succeed)},
+		running: func(c *cell) {
+			c.meanwhile(func() {
+				c.broker.publish(c.a, c.twin())
+				c.accept(c.a)
+				c.accept(c.twin())
+			})
+		},
+		want: once(outcome{runs: "a"}),
+	},
+	{
+		name:    "A6 accepted twin of a running message that fails",
+		handler: []action{stallThen(fail)},
+		running: func(c *cell) { c.meanwhile(func() { c.accept(withMetadata(c.twin(), "account", otherAccount)) }) },
 		then:    (*cell).retry,
 		want:    outcome{runs: "a twin", effects: "twin", events: "twin", states: "twin processed"},
 	},
 	{
-		name: "B6 failing copies of a retrying message", handler: []action{fail},
-		then: func(c *cell) { c.sendFailing(c.a, c.a, c.a); c.seeStates(); c.retry() },
-		want: once("a a", "a retrying(1)"),
+		name:    "B6 failing copies of a retrying message",
+		handler: []action{fail},
+		then: func(c *cell) {
+			c.sendFailing(c.a, c.a, c.a)
+			c.seeStates()
+			c.retry()
+		},
+		want: once(outcome{runs: "a a", seen: "a retrying(1)"}),
 	},
 	{
-		name: "B11 copy of a retrying message", handler: []action{fail},
-		then: func(c *cell) { c.send(c.a); c.seeStates(); c.retry() },
-		want: once("a a", "a processed"),
+		name:    "B11 copy of a retrying message",
+		handler: []action{fail},
+		then: func(c *cell) {
+			c.send(c.a)
+			c.seeStates()
+			c.retry()
+		},
+		want: once(outcome{runs: "a a", seen: "a processed"}),
 	},
 	{
-		name: "A2 B14 twin of a retrying message", handler: []action{fail, decline},
-		then: func(c *cell) { c.send(with(c.twin(), "account", "other")); c.retry() },
+		name:    "A2 B14 twin of a retrying message",
+		handler: []action{fail, decline},
+		then: func(c *cell) {
+			c.send(withMetadata(c.twin(), "account", otherAccount))
+			c.retry()
+		},
 		want: outcome{runs: "a twin", effects: "twin", events: "twin", states: "twin processed"},
 	},
 	{
-		name: "A4 B7 copy of a dead message", handler: []action{decline},
-		then: func(c *cell) { c.send(c.a); c.seeStates(); c.replayAll() },
-		want: once("a a", "a processed").but(outcome{hooks: "a"}),
+		name:    "A4 B7 copy of a dead message",
+		handler: []action{decline},
+		then: func(c *cell) {
+			c.send(c.a)
+			c.seeStates()
+			c.replayAll()
+		},
+		want: once(outcome{runs: "a a", hooks: "a", seen: "a processed"}),
 	},
 	{
-		name: "A2 B7 twin of a dead message", handler: []action{decline},
-		then: func(c *cell) { c.send(c.twin()); c.replayAll() },
-		want: outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a dead, twin processed"},
+		name:    "A2 B7 twin of a dead message",
+		handler: []action{decline},
+		then: func(c *cell) {
+			c.send(c.twin())
+			c.replayAll()
+		},
+		want: outcome{
+			runs:    "a twin",
+			effects: "twin",
+			events:  "twin",
+			hooks:   "a",
+			states:  "a dead, twin processed",
+		},
 	},
 	{
-		name: "B14 declined duplicates of a dead message", handler: []action{decline, decline},
-		then: func(c *cell) { c.script("twin", decline); c.send(c.a, c.twin()) },
-		want: refunded("a a twin").but(outcome{states: "a dead, twin dead"}),
+		name:    "B14 declined duplicates of a dead message",
+		handler: []action{decline, decline},
+		then: func(c *cell) {
+			c.script("twin", decline)
+			c.send(c.a, c.twin())
+		},
+		want: refunded(outcome{runs: "a a twin", states: "a dead, twin dead"}),
 	},
 }

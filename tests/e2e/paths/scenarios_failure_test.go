@@ -20,71 +20,126 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
+// failedOnce is the outcome of a story in which "a" waits for its first retry.
 var failedOnce = outcome{runs: "a", states: "a retrying(1)"}
 
 var failureScenarios = []scenario{
 	{
 		name: "B6 B14 last attempt",
 		given: func(c *cell) {
-			c.script("a", slices.Repeat([]action{func(h *call) error {
+			seeAttemptAndFail := func(h *call) error {
 				n, err := middleware.Attempt(h.msg.Context())
 				h.see("attempt %d", n-c.path.attempts)
 				return errors.Join(errUnavailable, err)
-			}}, 3)...)
+			}
+			c.script("a", seeAttemptAndFail, seeAttemptAndFail, seeAttemptAndFail)
 		},
-		then: func(c *cell) { c.retry(); c.retry(); c.see("%s", c.stored("a").LastError) },
-		want: refunded("a a a", "attempt 1", "attempt 2", "attempt 3", errUnavailable.Error()),
+		then: func(c *cell) {
+			c.retry()
+			c.retry()
+			c.see("%s", c.stored("a").LastError)
+		},
+		want: refunded(outcome{
+			runs: "a a a",
+			seen: observations("attempt 1", "attempt 2", "attempt 3", errUnavailable.Error()),
+		}),
 	},
 	{
-		name: "A12 immediate retries", handler: []action{fail, fail},
+		name: "A12 immediate retries",
 		given: func(c *cell) {
 			c.config.Retry.Tries = 3
 			c.config.Retry.Interval = time.Millisecond
 		},
-		want: once("a a a"),
+		handler: []action{fail, fail},
+		want:    once(outcome{runs: "a a a"}),
 	},
 	{
-		name: "B6 permanent error", handler: []action{returns(io.ErrUnexpectedEOF)},
+		name: "B6 permanent error",
 		given: func(c *cell) {
 			c.config.Retry.Permanent = func(err error) bool { return errors.Is(err, io.ErrUnexpectedEOF) }
 		},
-		want: refunded("a"),
+		handler: []action{returns(io.ErrUnexpectedEOF)},
+		want:    refunded(outcome{runs: "a"}),
 	},
 	{
-		name: "B6 RetryAfter", handler: []action{returns(retry.RetryAfter(5 * 60 * 60))},
-		then: func(c *cell) { f := c.stored("a"); c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour)) },
+		name:    "B6 RetryAfter",
+		handler: []action{returns(retry.RetryAfter(int((5 * time.Hour).Seconds())))},
+		then: func(c *cell) {
+			f := c.stored("a")
+			c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour))
+		},
 		want: failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
 	},
 	{
-		name: "B6 CountBeforeStart", needs: countBeforeStart, handler: []action{fail, fail, fail},
-		given: func(c *cell) { c.config.Retry.CountBeforeStart = true },
-		then:  func(c *cell) { c.retry(); c.seeStates(); c.retry() },
-		want:  refunded("a a a", "a retrying(2)"),
+		name:    "B6 CountBeforeStart",
+		needs:   countBeforeStart,
+		given:   func(c *cell) { c.config.Retry.CountBeforeStart = true },
+		handler: []action{fail, fail, fail},
+		then: func(c *cell) {
+			c.retry()
+			c.seeStates()
+			c.retry()
+		},
+		want: refunded(outcome{runs: "a a a", seen: "a retrying(2)"}),
 	},
-	{name: "A5 Goexit", handler: []action{func(*call) error { runtime.Goexit(); return nil }}, then: (*cell).retry, want: once("a a")},
-	{name: "A5 panic", handler: []action{crash}, want: failedOnce},
-	{name: "A5 ack before an error", handler: []action{func(c *call) error { c.msg.Ack(); return errUnavailable }}, want: failedOnce},
+	{
+		name: "A5 Goexit",
+		handler: []action{func(*call) error {
+			runtime.Goexit()
+			return nil
+		}},
+		then: (*cell).retry,
+		want: once(outcome{runs: "a a"}),
+	},
+	{
+		name:    "A5 panic",
+		handler: []action{crash},
+		want:    failedOnce,
+	},
+	{
+		name: "A5 ack before an error",
+		handler: []action{func(c *call) error {
+			c.msg.Ack()
+			return errUnavailable
+		}},
+		want: failedOnce,
+	},
 	{
 		name:    "B6 errors that resemble an interruption",
 		handler: []action{returns(errors.Join(inbox.ErrInFlight, inbox.ErrLeaseLost, context.Canceled, driver.ErrBadConn))},
 		want:    failedOnce,
 	},
 	{
-		name: "A7 unique violation", needs: transaction,
+		name:  "A7 unique violation",
+		needs: transaction,
 		handler: []action{func(c *call) error {
 			_, err := c.tx.ExecContext(c.msg.Context(), "INSERT INTO ledger SELECT * FROM ledger")
 			return err
 		}},
 		want: failedOnce,
 	},
-	{name: "A7 serialization failure", needs: transaction, given: conflictOnce, want: once("a")},
 	{
-		name: "B6 BatchError", needs: batchHandler, given: func(c *cell) { c.batchError = true }, handler: []action{fail, decline},
-		then: func(c *cell) { c.seeStates(); c.retry(); c.see("%s", c.stored("a").LastError) },
-		want: refunded("a a", "a retrying(1)", "the card is declined"),
+		name:  "A7 serialization failure",
+		needs: transaction,
+		given: conflictOnce,
+		want:  once(outcome{runs: "a"}),
 	},
 	{
-		name: "A9 B14 success after a rollback", needs: transaction, handler: []action{rollBack, rollBack, rollBack, decline},
+		name:    "B6 BatchError",
+		needs:   batchHandler,
+		given:   func(c *cell) { c.batchError = true },
+		handler: []action{fail, decline},
+		then: func(c *cell) {
+			c.seeStates()
+			c.retry()
+			c.see("%s", c.stored("a").LastError)
+		},
+		want: refunded(outcome{runs: "a a", seen: observations("a retrying(1)", "the card is declined")}),
+	},
+	{
+		name:    "A9 B14 success after a rollback",
+		needs:   transaction,
+		handler: []action{rollBack, rollBack, rollBack, decline},
 		then: func(c *cell) {
 			c.retry()
 			c.retry()
@@ -92,13 +147,14 @@ var failureScenarios = []scenario{
 			c.see("hooks: %s", c.query("SELECT id FROM ledger WHERE kind = 'hook'"))
 			c.replay()
 		},
-		want: refunded("a a a a", "a dead", "hooks: []"),
+		want: refunded(outcome{runs: "a a a a", seen: observations("a dead", "hooks: []")}),
 	},
 	{
-		name: "B6 nack", handler: []action{nack, fail},
-		given: nackBackoff,
-		then:  (*cell).retry,
-		want:  failedOnce.but(outcome{runs: "a a"}),
+		name:    "B6 nack",
+		given:   nackBackoff,
+		handler: []action{nack, fail},
+		then:    (*cell).retry,
+		want:    failedOnce.but(outcome{runs: "a a"}),
 	},
 	{
 		name: "A5 success after a timeout",
@@ -106,13 +162,37 @@ var failureScenarios = []scenario{
 			c.around = always[message.HandlerMiddleware](builtin.Timeout(timeout))
 			c.shortTimeouts = true
 		},
-		handler: always[action](func(c *call) error { _ = stallUnlessCanceled(c); return nil }),
-		want:    outcome{states: "a retrying(1)"},
+		handler: always[action](func(c *call) error {
+			_ = stallUnlessCanceled(c)
+			return nil
+		}),
+		want: outcome{states: "a retrying(1)"},
 	},
-	{name: "A28 middleware drops the message", given: instead(nil), then: func(c *cell) { c.seeStates(); c.send(c.a) }, want: once("a", "")},
-	{name: "B14 middleware rejects the message", given: instead(middleware.Permanent(errUnavailable)), want: refunded("")},
-	{name: "A28 middleware swallows the error", given: afterward(nil), handler: []action{fail}, want: outcome{runs: "a"}},
-	{name: "A28 middleware fails after the commit", given: all(afterward(middleware.Permanent(errUnavailable)), deadLetterTopic), want: once("a")},
+	{
+		name:  "A28 middleware drops the message",
+		given: dropInMiddleware,
+		then: func(c *cell) {
+			c.seeStates()
+			c.send(c.a)
+		},
+		want: once(outcome{runs: "a", seen: ""}),
+	},
+	{
+		name:  "B14 middleware rejects the message",
+		given: skipHandler(middleware.Permanent(errUnavailable)),
+		want:  refunded(outcome{runs: ""}),
+	},
+	{
+		name:    "A28 middleware swallows the error",
+		given:   swallowError,
+		handler: []action{fail},
+		want:    outcome{runs: "a"},
+	},
+	{
+		name:  "A28 middleware fails after the commit",
+		given: all(replaceResult(middleware.Permanent(errUnavailable)), deadLetterTopic),
+		want:  once(outcome{runs: "a"}),
+	},
 }
 
 func crash(*call) error { panic("bug") }
@@ -130,6 +210,7 @@ func conflictOnce(c *cell) {
 	})
 }
 
+// busyError imitates the conflict error of the SQLite drivers.
 type busyError struct{}
 
 func (busyError) Error() string { return "database is locked (5) (SQLITE_BUSY)" }
@@ -140,20 +221,31 @@ func intercept(fn func(c *cell, next func() error) error) func(*cell) {
 	return func(c *cell) {
 		c.around = append(c.around, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
-				return nil, fn(c, func() error { _, err := next(msg); return err })
+				return nil, fn(c, func() error {
+					_, err := next(msg)
+					return err
+				})
 			}
 		})
 	}
 }
 
-// instead returns err without calling the handler.
-func instead(err error) func(*cell) {
+var (
+	dropInMiddleware = skipHandler(nil)
+	swallowError     = replaceResult(nil)
+)
+
+// skipHandler adds a middleware that returns err without calling the handler.
+func skipHandler(err error) func(*cell) {
 	return intercept(func(*cell, func() error) error { return err })
 }
 
-// afterward replaces the handler's result with err.
-func afterward(err error) func(*cell) {
-	return intercept(func(_ *cell, next func() error) error { _ = next(); return err })
+// replaceResult adds a middleware that replaces the handler's result with err.
+func replaceResult(err error) func(*cell) {
+	return intercept(func(_ *cell, next func() error) error {
+		_ = next()
+		return err
+	})
 }
 
 // nackBackoff gives a nacked accepted message a long delay, like that of other paths.

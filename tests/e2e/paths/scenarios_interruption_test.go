@@ -16,11 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// timeout is the limit that a stalled handler exceeds.
 const timeout = 500 * time.Millisecond
 
 var interruptionScenarios = []scenario{
 	{
-		name: "B6 B12 handler exceeds the ack deadline", handler: always[action](stallUnlessCanceled),
+		name: "B6 B12 handler exceeds the ack deadline",
 		given: func(c *cell) {
 			c.config.Accepted.HandleTimeout = timeout
 			c.shortTimeouts = true
@@ -28,7 +29,8 @@ var interruptionScenarios = []scenario{
 				c.broker.ackDeadline = timeout
 			}
 		},
-		want: outcome{states: "a retrying(1)"},
+		handler: always[action](stallUnlessCanceled),
+		want:    outcome{states: "a retrying(1)"},
 	},
 	{
 		name: "B12 handler exceeds HandleTimeout",
@@ -42,10 +44,11 @@ var interruptionScenarios = []scenario{
 				return stallUnlessCanceled(h)
 			})...)
 		},
-		want: once(""),
+		want: once(outcome{runs: ""}),
 	},
 	{
-		name: "A20 graceful shutdown", handler: []action{stallUnlessCanceled},
+		name:    "A20 graceful shutdown",
+		handler: []action{stallUnlessCanceled},
 		running: func(c *cell) {
 			go c.stop()
 			closing := func() int { return c.log.Count("info", "Closing router") }
@@ -56,78 +59,118 @@ var interruptionScenarios = []scenario{
 			c.stop()
 			c.start()
 		},
-		want: once("a"),
+		want: once(outcome{runs: "a"}),
 	},
 	{
-		name: "A20 shutdown interrupts the handler", given: quickShutdown, handler: []action{stallUnlessCanceled, fail},
+		name:    "A20 shutdown interrupts the handler",
+		given:   quickShutdown,
+		handler: []action{stallUnlessCanceled, fail},
 		running: interrupt,
 		want:    failedOnce.but(outcome{runs: "a a"}),
 	},
 	{
-		name: "B4 late start after a takeover", given: stallInMiddleware(nil),
+		name:    "B4 late start after a takeover",
+		given:   lateStart,
 		running: (*cell).takeOver,
-		want:    once("a"),
+		want:    once(outcome{runs: "a"}),
 	},
 	{
-		name: "B4 B14 late start after a takeover that was declined", given: stallInMiddleware(nil), handler: []action{decline},
+		name:    "B4 B14 late start after a takeover that was declined",
+		given:   lateStart,
+		handler: []action{decline},
 		running: (*cell).takeOver,
-		want:    refunded("a"),
+		want:    refunded(outcome{runs: "a"}),
 	},
 	{
-		name: "B6 B17 failure after a counted crash", needs: countBeforeStart, handler: []action{fail},
-		given:   all(stallInMiddleware(nil), func(c *cell) { c.config.Retry.CountBeforeStart = true }),
-		running: func(c *cell) { c.takeOver(); c.seeStates() }, then: (*cell).retry,
-		want: once("a a", "a retrying(2)"),
+		name:    "B6 B17 failure after a counted crash",
+		needs:   countBeforeStart,
+		given:   all(lateStart, func(c *cell) { c.config.Retry.CountBeforeStart = true }),
+		handler: []action{fail},
+		running: func(c *cell) {
+			c.takeOver()
+			c.seeStates()
+		},
+		then: (*cell).retry,
+		want: once(outcome{runs: "a a", seen: "a retrying(2)"}),
 	},
 	{
-		name: "A4 B4 middleware fails after a takeover", given: all(stallInMiddleware(errUnavailable), deadLetterTopic),
+		name:    "A4 B4 middleware fails after a takeover",
+		given:   all(stallInMiddleware(errUnavailable), deadLetterTopic),
 		running: (*cell).takeOver,
-		want:    once("a"),
+		want:    once(outcome{runs: "a"}),
 	},
 	{
-		name: "A15 B6 release commits after its timeout", needs: noTransaction, given: unreliable,
+		name:  "A15 B6 release commits after its timeout",
+		needs: noTransaction,
+		given: unreliable,
 		handler: []action{func(c *call) error {
-			c.link.breaks.Store(&breakage{c, func(conn uow.Conn) error {
+			c.link.breaks.Store(&breakage{after: c, commit: func(conn uow.Conn) error {
 				c.see("timed out")
 				return errors.Join(context.DeadlineExceeded, conn.Commit(c.t.Context()))
 			}})
 			return decline(c)
 		}},
-		want: refunded("a", "timed out"),
+		want: refunded(outcome{runs: "a", seen: "timed out"}),
 	},
 	{
-		name: "A15 success after a takeover", needs: noTransaction, given: unreliable, handler: []action{stallThen(succeed)},
+		name:    "A15 success after a takeover",
+		needs:   noTransaction,
+		given:   unreliable,
+		handler: []action{stallThen(succeed)},
 		running: (*cell).takeOver,
-		want:    once("a a").but(outcome{effects: "a a"}),
+		want:    once(outcome{runs: "a a", effects: "a a"}),
 	},
 	{
-		name: "A15 error after a takeover", needs: noTransaction, given: all(unreliable, poisonQueueWithTimeout),
+		name:    "A15 error after a takeover",
+		needs:   noTransaction,
+		given:   all(unreliable, poisonQueueWithTimeout),
 		running: (*cell).takeOver,
-		want:    once("a a"),
+		want:    once(outcome{runs: "a a"}),
 	},
 	{
-		name: "A15 panic after a takeover", needs: noTransaction, given: all(unreliable, deadLetterTopic), handler: []action{stallThen(crash)},
+		name:    "A15 panic after a takeover",
+		needs:   noTransaction,
+		given:   all(unreliable, deadLetterTopic),
+		handler: []action{stallThen(crash)},
 		running: (*cell).takeOver,
-		want:    once("a a"),
+		want:    once(outcome{runs: "a a"}),
 	},
 	{
-		name: "A15 B14 permanent error after a takeover that failed", needs: noTransaction, given: unreliable, handler: []action{stallThen(decline), fail},
-		running: (*cell).takeOver, then: (*cell).retry,
-		want: once("a a a"),
+		name:    "A15 B14 permanent error after a takeover that failed",
+		needs:   noTransaction,
+		given:   unreliable,
+		handler: []action{stallThen(decline), fail},
+		running: (*cell).takeOver,
+		then:    (*cell).retry,
+		want:    once(outcome{runs: "a a a"}),
 	},
 	{
-		name: "A15 takeover cancels the handler", needs: noTransaction, handler: []action{stallUnlessCanceled},
+		name:  "A15 takeover cancels the handler",
+		needs: noTransaction,
 		given: func(c *cell) {
 			c.unreliable = true
 			c.config.Accepted.Lease = 8 * time.Second
 		},
-		running: func(c *cell) { c.takeOver(); c.awaitCancellation() },
-		want:    once("a a"),
+		handler: []action{stallUnlessCanceled},
+		running: func(c *cell) {
+			c.takeOver()
+			c.awaitCancellation()
+		},
+		want: once(outcome{runs: "a a"}),
 	},
-	{name: "A8 connection lost after the commit", given: loseConnection(uow.Conn.Commit), want: once("a", "lost")},
-	{name: "A8 A19 connection lost before the commit", given: loseConnection(uow.Conn.Rollback), want: once("a", "lost")},
+	{
+		name:  "A8 connection lost after the commit",
+		given: loseConnection(uow.Conn.Commit),
+		want:  once(outcome{runs: "a", seen: "lost"}),
+	},
+	{
+		name:  "A8 A19 connection lost before the commit",
+		given: loseConnection(uow.Conn.Rollback),
+		want:  once(outcome{runs: "a", seen: "lost"}),
+	},
 }
 
+// unreliable connects the replicas through links, which the story can freeze or break.
 func unreliable(c *cell) { c.unreliable = true }
 
 // poisonQueueWithTimeout adds Watermill's poison queue, and a timeout that expires while the handler stalls.
@@ -140,32 +183,42 @@ func poisonQueueWithTimeout(c *cell) {
 			ctx, expire := context.WithCancel(msg.Context())
 			defer expire()
 			msg.SetContext(ctx)
-			c.script("a", stallThen(func(*call) error { expire(); return errUnavailable }))
+			c.script("a", stallThen(func(*call) error {
+				expire()
+				return errUnavailable
+			}))
 			return next(msg)
 		})
 	})
 }
 
+// quickShutdown makes a shutdown cancel the handlers after a moment.
 func quickShutdown(c *cell) {
 	c.unreliable = true
 	c.config.CloseTimeout = moment
 }
 
+// interrupt shuts down the replica while its handler runs, and lets a new replica finish. It needs quickShutdown.
 func interrupt(c *cell) {
 	c.stop()
 	c.awaitCancellation()
 	c.takeOver() // the shutdown need not wait for the release of a lease
 }
 
+// lateStart stalls the first delivery, and then calls its handler.
+var lateStart = stallInMiddleware(nil)
+
 // stallInMiddleware stalls the first delivery before its handler. The middleware then returns err, or else calls the handler.
 func stallInMiddleware(err error) func(*cell) {
-	return all(unreliable, func(c *cell) { c.missesNeighbor = true }, intercept(func(c *cell, next func() error) error {
+	stall := intercept(func(c *cell, next func() error) error {
 		_ = c.stall(context.Background())
 		if err != nil {
 			return err
 		}
 		return next()
-	}))
+	})
+
+	return all(unreliable, func(c *cell) { c.missesNeighbor = true }, stall)
 }
 
 func (c *cell) awaitCancellation() {
@@ -178,8 +231,9 @@ func (c *cell) takeOver() {
 	c.link.frozen.Lock()
 	defer c.link.frozen.Unlock()
 
+	expired := c.timestamp(-time.Second)
 	for _, table := range []string{"inbox_messages", "inbox_stored"} {
-		_, err := c.db.Exec("UPDATE " + table + " SET lease_until = " + c.timestamp(-time.Second) + " WHERE lease_until IS NOT NULL")
+		_, err := c.db.Exec("UPDATE " + table + " SET lease_until = " + expired + " WHERE lease_until IS NOT NULL")
 		require.NoError(c.t, err)
 	}
 
@@ -200,7 +254,7 @@ func loseConnection(end func(uow.Conn, context.Context) error) func(*cell) {
 
 		var first sync.Once
 		c.script("a", func(h *call) error {
-			first.Do(func() { h.link.breaks.Store(&breakage{h, commit}) })
+			first.Do(func() { h.link.breaks.Store(&breakage{after: h, commit: commit}) })
 			return nil
 		})
 	}

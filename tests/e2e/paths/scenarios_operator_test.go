@@ -10,36 +10,69 @@ import (
 )
 
 var operatorScenarios = []scenario{
-	{name: "F3 cancel a waiting message", needs: storedMessage, waiting: (*cell).cancel, then: (*cell).resend, want: outcome{states: "a canceled", seen: "in time: true"}},
 	{
-		name: "F3 cancel a running message", handler: []action{stallThen(succeed)},
-		running: func(c *cell) { c.meanwhile(c.cancel) },
-		want:    once("a", "in time: false"),
+		name:    "F3 cancel a waiting message",
+		needs:   storedMessage,
+		waiting: (*cell).cancel,
+		then:    (*cell).resend,
+		want:    outcome{states: "a canceled", seen: "in time: true"},
 	},
 	{
-		name: "F3 reschedule a retrying message", handler: []action{fail},
+		name:    "F3 cancel a running message",
+		handler: []action{stallThen(succeed)},
+		running: func(c *cell) { c.meanwhile(c.cancel) },
+		want:    once(outcome{runs: "a", seen: "in time: false"}),
+	},
+	{
+		name:    "F3 reschedule a retrying message",
+		handler: []action{fail},
 		then: func(c *cell) {
 			result, err := c.inbox.Reschedule(c.t.Context(), consumer, "a", time.Now())
 			require.NoError(c.t, err)
 			c.see("in time: %t", result.InTime)
 		},
-		want: once("a a", "in time: true"),
-	},
-	{name: "F5 erase a waiting message", needs: storedMessage, waiting: (*cell).erase, then: resendErased, want: outcome{states: "a canceled"}},
-	{
-		name: "F5 erase a dead message", handler: []action{decline},
-		then: func(c *cell) { c.cancel(); c.erase(); c.replayAll(); resendErased(c) },
-		want: outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a canceled, twin processed", seen: "in time: false"},
+		want: once(outcome{runs: "a a", seen: "in time: true"}),
 	},
 	{
-		name: "F5 erase a leased message that then fails", needs: noTransaction, handler: []action{stallThen(decline)},
-		running: (*cell).erase, then: resendErased,
-		want: outcome{runs: "a", states: "a canceled"},
+		name:    "F5 erase a waiting message",
+		needs:   storedMessage,
+		waiting: (*cell).erase,
+		then:    resendErased,
+		want:    outcome{states: "a canceled"},
 	},
 	{
-		name: "F5 erase a message that a middleware then rejects", needs: storedMessage, given: all(stallInMiddleware(errUnavailable), deadLetterTopic),
-		running: (*cell).erase, then: resendErased,
-		want: outcome{states: "a canceled"},
+		name:    "F5 erase a dead message",
+		handler: []action{decline},
+		then: func(c *cell) {
+			c.cancel()
+			c.erase()
+			c.replayAll()
+			resendErased(c)
+		},
+		want: outcome{
+			runs:    "a twin",
+			effects: "twin",
+			events:  "twin",
+			hooks:   "a",
+			states:  "a canceled, twin processed",
+			seen:    "in time: false",
+		},
+	},
+	{
+		name:    "F5 erase a leased message that then fails",
+		needs:   noTransaction,
+		handler: []action{stallThen(decline)},
+		running: (*cell).erase,
+		then:    resendErased,
+		want:    outcome{runs: "a", states: "a canceled"},
+	},
+	{
+		name:    "F5 erase a message that a middleware then rejects",
+		needs:   storedMessage,
+		given:   all(stallInMiddleware(errUnavailable), deadLetterTopic),
+		running: (*cell).erase,
+		then:    resendErased,
+		want:    outcome{states: "a canceled"},
 	},
 	{
 		name: "F5 handler erases its message",
@@ -47,16 +80,27 @@ var operatorScenarios = []scenario{
 			_, err := c.inbox.Erase(c.msg.Context(), inbox.Erasure{MessageID: "a"})
 			return err
 		}},
-		then: resendErased, want: once("a"),
+		then: resendErased,
+		want: once(outcome{runs: "a"}),
 	},
 	{
-		name: "A18 purge keeps unfinished messages and their hook", handler: []action{fail, decline, decline},
-		then: func(c *cell) { purge(c); c.seeStates(); c.retry(); purge(c); c.replay() },
-		want: refunded("a a a", "a retrying(1)"),
+		name:    "A18 purge keeps unfinished messages and their hook",
+		handler: []action{fail, decline, decline},
+		then: func(c *cell) {
+			purge(c)
+			c.seeStates()
+			c.retry()
+			purge(c)
+			c.replay()
+		},
+		want: refunded(outcome{runs: "a a a", seen: "a retrying(1)"}),
 	},
 	{
 		name: "A18 copy after the retention period",
-		then: func(c *cell) { purge(c); c.send(c.a) },
+		then: func(c *cell) {
+			purge(c)
+			c.send(c.a)
+		},
 		want: outcome{runs: "a a", effects: "a a", events: "a a", states: "a processed"},
 	},
 }
@@ -79,9 +123,12 @@ func resendErased(c *cell) {
 // purge lets the retention period of processed messages pass.
 func purge(c *cell) {
 	time.Sleep(5 * time.Millisecond)
+
+	const chunkSize = 100
+	retention := inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: backoff}
 	for deleted := int64(1); deleted > 0; {
 		var err error
-		deleted, err = c.inbox.Purge(c.t.Context(), inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: backoff}, 100)
+		deleted, err = c.inbox.Purge(c.t.Context(), retention, chunkSize)
 		require.NoError(c.t, err)
 	}
 }

@@ -2,54 +2,101 @@ package paths_test
 
 var orderScenarios = []scenario{
 	{
-		name: "B13 successors of a waiting message", needs: storedMessage, given: ordered, handler: []action{fail},
+		name:    "B13 successors of a waiting message",
+		needs:   storedMessage,
+		given:   ordered,
+		handler: []action{fail},
 		waiting: sendSuccessors,
 		then:    (*cell).retry,
-		want:    inOrder("a a b c", "a b c"),
+		want:    inOrder(outcome{runs: "a a b c", effects: "a b c"}),
 	},
 	{
-		name: "B4 B13 takeover with successors", needs: storedMessage, given: all(ordered, stallInMiddleware(nil)), handler: []action{fail},
-		waiting: sendSuccessors, running: (*cell).takeOver, then: (*cell).retry,
-		want: inOrder("a a b c", "a b c"),
+		name:    "B4 B13 takeover with successors",
+		needs:   storedMessage,
+		given:   all(ordered, lateStart),
+		handler: []action{fail},
+		waiting: sendSuccessors,
+		running: (*cell).takeOver,
+		then:    (*cell).retry,
+		want:    inOrder(outcome{runs: "a a b c", effects: "a b c"}),
 	},
 	{
-		name: "A20 B13 shutdown with successors", needs: storedMessage, given: all(ordered, quickShutdown), handler: []action{stallUnlessCanceled},
-		waiting: sendSuccessors, running: interrupt,
-		want: inOrder("a a b c", "a b c"),
+		name:    "A20 B13 shutdown with successors",
+		needs:   storedMessage,
+		given:   all(ordered, quickShutdown),
+		handler: []action{stallUnlessCanceled},
+		waiting: sendSuccessors,
+		running: interrupt,
+		want:    inOrder(outcome{runs: "a a b c", effects: "a b c"}),
 	},
 	{
-		name: "B11 B13 retry blocks only its key", given: ordered, handler: []action{fail},
+		name:    "B11 B13 retry blocks only its key",
+		given:   ordered,
+		handler: []action{fail},
 		then: func(c *cell) {
 			sendSuccessors(c)
-			c.send(with(c.payment("d"), "account", "other"))
+			c.send(withMetadata(c.payment("d"), "account", otherAccount))
 			c.seeStates()
 			c.send(c.a)
 			c.retry()
 		},
-		want: inOrder("a d a b c", "d a b c").but(outcome{
-			seen: "a retrying(1), b blocked, c blocked, d processed", states: "a processed, b processed, c processed, d processed",
+		want: inOrder(outcome{
+			runs:    "a d a b c",
+			effects: "d a b c",
+			states:  "a processed, b processed, c processed, d processed",
+			seen:    "a retrying(1), b blocked, c blocked, d processed",
 		}),
 	},
 	{
-		name: "B7 B13 replay follows its successors", given: ordered, handler: []action{fail, decline},
-		then: func(c *cell) { c.script("b", fail); sendSuccessors(c); c.retry(); c.replay(); c.retryNow("b") },
-		want: inOrder("a a b b c a", "b c a").but(outcome{hooks: "a"}),
+		name:    "B7 B13 replay follows its successors",
+		given:   ordered,
+		handler: []action{fail, decline},
+		then: func(c *cell) {
+			c.script("b", fail)
+			sendSuccessors(c)
+			c.retry()
+			c.replay()
+			c.retryNow("b")
+		},
+		want: inOrder(outcome{runs: "a a b b c a", effects: "b c a", hooks: "a"}),
 	},
 	{
-		name: "B7 giving up unblocks the key", given: ordered, handler: []action{fail},
-		then: func(c *cell) { sendSuccessors(c); c.giveUp() },
-		want: inOrder("a b c", "b c").but(outcome{states: "a dead, b processed, c processed"}),
+		name:    "B7 giving up unblocks the key",
+		given:   ordered,
+		handler: []action{fail},
+		then: func(c *cell) {
+			sendSuccessors(c)
+			c.giveUp()
+		},
+		want: inOrder(outcome{runs: "a b c", effects: "b c", states: "a dead, b processed, c processed"}),
 	},
 	{
-		name: "F3 canceling unblocks the key", given: ordered, handler: []action{fail},
-		then: func(c *cell) { sendSuccessors(c); c.cancel() },
-		want: inOrder("a b c", "b c").but(outcome{states: "a canceled, b processed, c processed", seen: "in time: true"}),
+		name:    "F3 canceling unblocks the key",
+		given:   ordered,
+		handler: []action{fail},
+		then: func(c *cell) {
+			sendSuccessors(c)
+			c.cancel()
+		},
+		want: inOrder(outcome{
+			runs:    "a b c",
+			effects: "b c",
+			states:  "a canceled, b processed, c processed",
+			seen:    "in time: true",
+		}),
 	},
 	{
-		name: "B6 B13 nack blocks the key", handler: []action{func(c *call) error { c.msg.Nack(); return errUnavailable }},
+		name:  "B6 B13 nack blocks the key",
 		given: all(ordered, nackBackoff),
-		then:  func(c *cell) { sendSuccessors(c); c.retry() },
-		want:  inOrder("a a b c", "a b c"),
+		handler: []action{func(c *call) error {
+			c.msg.Nack()
+			return errUnavailable
+		}},
+		then: func(c *cell) {
+			sendSuccessors(c)
+			c.retry()
+		},
+		want: inOrder(outcome{runs: "a a b c", effects: "a b c"}),
 	},
 }
 
@@ -61,6 +108,8 @@ func sendSuccessors(c *cell) {
 	c.settle()
 }
 
-func inOrder(runs, effects string) outcome {
-	return outcome{runs: runs, effects: effects, events: effects, states: "a processed, b processed, c processed"}
+// inOrder completes the outcome of a story in which "a" and its successors are processed. The events have the order
+// of the effects.
+func inOrder(details outcome) outcome {
+	return outcome{events: details.effects, states: "a processed, b processed, c processed"}.but(details)
 }

@@ -22,7 +22,9 @@ var (
 // In these scenarios, the delivery's last error does not tell what the handler has done.
 var runScenarios = []scenario{
 	{
-		name: "A15 B14 success is not recorded in time", needs: noTransaction, given: dieAfterATimeout,
+		name:  "A15 B14 success is not recorded in time",
+		needs: noTransaction,
+		given: dieAfterATimeout,
 		handler: []action{func(c *call) error {
 			c.outboxTimesOut.Store(true)
 			return nil
@@ -32,7 +34,7 @@ var runScenarios = []scenario{
 	{
 		name:    "B14 failed statement joined with an aborted one",
 		handler: []action{returns(middleware.Permanent(errors.Join(errAborted, errViolation)))},
-		want:    refunded("a"),
+		want:    refunded(outcome{runs: "a"}),
 	},
 	{
 		name:    "B14 only an aborted statement",
@@ -42,44 +44,54 @@ var runScenarios = []scenario{
 	{
 		name:  "A19 timeout during an outage",
 		given: all(unreliable, dieAfterATimeout, timeOutDuringAnOutage),
-		want:  once(""),
+		want:  once(outcome{runs: ""}),
 	},
 	{
-		name: "A19 own timeout during an outage", needs: noTransaction, given: all(unreliable, dieAfterATimeout),
+		name:  "A19 own timeout during an outage",
+		needs: noTransaction,
+		given: all(unreliable, dieAfterATimeout),
 		handler: []action{func(c *call) error {
 			c.link.unreachable.Store(true)
 			return context.DeadlineExceeded
 		}},
-		want: once("a a"),
+		want: once(outcome{runs: "a a"}),
 	},
 	{
-		name: "B6 permanent timeout during an outage", needs: noTransaction, given: unreliable,
+		name:  "B6 permanent timeout during an outage",
+		needs: noTransaction,
+		given: unreliable,
 		handler: []action{func(c *call) error {
 			c.link.unreachable.Store(true)
 			return middleware.Permanent(context.DeadlineExceeded)
 		}},
-		want: refunded("a"),
+		want: refunded(outcome{runs: "a"}),
 	},
 	{
-		name: "B6 slow statement in each immediate retry", needs: transaction, given: slowStatements,
-		want: outcome{states: "a retrying(1)"},
+		name:  "B6 slow statement in each immediate retry",
+		needs: transaction,
+		given: slowStatements,
+		want:  outcome{states: "a retrying(1)"},
 	},
 	{
-		name: "A1 B18 write beside an intake", needs: intake, handler: []action{decline},
+		name:  "A1 B18 write beside an intake",
+		needs: intake,
 		given: func(c *cell) {
 			c.afterIntake = func(ctx context.Context) error { return c.write(ctx, "debit", "a") }
 		},
+		handler: []action{decline},
 		then: func(c *cell) {
 			c.send(c.a)
 			c.see("debits: %s", c.query("SELECT id FROM ledger WHERE kind = 'debit'"))
 		},
-		want: refunded("a", "debits: [a]"),
+		want: refunded(outcome{runs: "a", seen: "debits: [a]"}),
 	},
 	{
-		name: "B18 read in an intake's function", needs: intake, handler: []action{decline},
-		given: func(c *cell) { c.inIntake = readLedger },
-		then:  func(c *cell) { c.send(c.a) },
-		want:  once("a a").but(outcome{hooks: "a"}),
+		name:    "B18 read in an intake's function",
+		needs:   intake,
+		given:   func(c *cell) { c.inIntake = readLedger },
+		handler: []action{decline},
+		then:    func(c *cell) { c.send(c.a) },
+		want:    once(outcome{runs: "a a", hooks: "a"}),
 	},
 }
 

@@ -17,6 +17,9 @@ import (
 
 // This file has the steps of which stories consist. Unless its comment says otherwise, a step waits for its consequences.
 
+// otherAccount is an ordering key that differs from that of "a".
+const otherAccount = "other"
+
 // payment returns a new message with a separate idempotency key, and the ordering key of "a".
 func (c *cell) payment(id string) *message.Message {
 	if !slices.Contains(c.ids, id) {
@@ -26,7 +29,7 @@ func (c *cell) payment(id string) *message.Message {
 }
 
 // twin returns a message with the idempotency key of "a".
-func (c *cell) twin() *message.Message { return with(c.payment("twin"), "key", "key-a") }
+func (c *cell) twin() *message.Message { return withMetadata(c.payment("twin"), "key", "key-a") }
 
 // extra returns a message that is not part of the outcome, and must take effect once.
 func (c *cell) extra(id, account string) *message.Message {
@@ -40,7 +43,8 @@ func newPayment(id, account string) *message.Message {
 	return msg
 }
 
-func with(msg *message.Message, key, value string) *message.Message {
+// withMetadata sets an entry of a message's metadata, and returns the message.
+func withMetadata(msg *message.Message, key, value string) *message.Message {
 	msg.Metadata.Set(key, value)
 	return msg
 }
@@ -54,6 +58,7 @@ func all(steps ...func(*cell)) func(*cell) {
 	}
 }
 
+// ordered makes a message's account its ordering key.
 func ordered(c *cell) {
 	c.subscriber.OrderingKey = func(msg *message.Message) string { return msg.Metadata.Get("account") }
 }
@@ -69,9 +74,15 @@ func (c *cell) offer(msg *message.Message) {
 
 // accept calls Accept, and does not wait.
 func (c *cell) accept(msg *message.Message) {
-	_, err := c.inbox.AcceptOwn(c.t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
-		Topic: topic, Message: msg.Copy(), Tenant: msg.Metadata.Get("tenant"), IdempotencyKey: msg.Metadata.Get("key"), OrderingKey: c.orderingKey(msg),
-	}})
+	envelope := outboxstore.Envelope{
+		Topic:          topic,
+		Message:        msg.Copy(),
+		Tenant:         msg.Metadata.Get("tenant"),
+		IdempotencyKey: msg.Metadata.Get("key"),
+		OrderingKey:    c.orderingKey(msg),
+	}
+
+	_, err := c.inbox.AcceptOwn(c.t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope})
 	require.NoError(c.t, err)
 }
 
@@ -100,7 +111,10 @@ func (c *cell) sendBothWays(messages ...*message.Message) {
 }
 
 // resend sends duplicates of "a" that match its ID, its key, or both.
-func (c *cell) resend() { c.sendBothWays(with(c.payment("a"), "key", ""), c.a, c.twin()) }
+func (c *cell) resend() {
+	withoutKey := withMetadata(c.payment("a"), "key", "")
+	c.sendBothWays(withoutKey, c.a, c.twin())
+}
 
 // meanwhile runs fn beside a stalled handler. fn may need the locks of the handler's transaction, so such a handler
 // proceeds after a moment.
@@ -142,17 +156,21 @@ func (c *cell) retryNow(ids ...string) int {
 	return changed.Changed
 }
 
+// retry runs the next attempt of "a".
 func (c *cell) retry() {
 	c.retryNow("a")
 	c.settle()
 }
 
-func (c *cell) giveUpAll() { c.done(c.inbox.GiveUpAll(c.t.Context(), inboxstore.DeadFilter{})) }
-func (c *cell) replayAll() { c.done(c.inbox.ReplayAllDead(c.t.Context(), inboxstore.DeadFilter{})) }
-func (c *cell) giveUp()    { c.done(c.inbox.GiveUp(c.t.Context(), c.stored("a").Seq)) }
-func (c *cell) replay()    { c.done(c.inbox.ReplayDead(c.t.Context(), c.stored("a").Seq)) }
+func (c *cell) giveUpAll() { c.settleAfter(c.inbox.GiveUpAll(c.t.Context(), inboxstore.DeadFilter{})) }
+func (c *cell) replayAll() {
+	c.settleAfter(c.inbox.ReplayAllDead(c.t.Context(), inboxstore.DeadFilter{}))
+}
+func (c *cell) giveUp() { c.settleAfter(c.inbox.GiveUp(c.t.Context(), c.stored("a").Seq)) }
+func (c *cell) replay() { c.settleAfter(c.inbox.ReplayDead(c.t.Context(), c.stored("a").Seq)) }
 
-func (c *cell) done(_ inboxstore.Changed, err error) {
+// settleAfter takes the results of an operator's call, and waits for its consequences.
+func (c *cell) settleAfter(_ inboxstore.Changed, err error) {
 	require.NoError(c.t, err)
 	c.settle()
 }
@@ -186,6 +204,7 @@ func (c *cell) stored(id string) inbox.Finding {
 	return inbox.Finding{}
 }
 
+// states returns the field states of an outcome.
 func (c *cell) states() string {
 	var states []string
 	for _, id := range c.ids {
@@ -208,12 +227,15 @@ func (c *cell) states() string {
 // seeStates adds the current states to the observations.
 func (c *cell) seeStates() { c.see("%s", c.states()) }
 
-// once returns the outcome of a story in which only "a" takes effect.
-func once(runs string, seen ...string) outcome {
-	return outcome{runs: runs, effects: "a", events: "a", states: "a processed", seen: strings.Join(seen, "; ")}
+// observations returns the field seen of an outcome with several observations.
+func observations(seen ...string) string { return strings.Join(seen, "; ") }
+
+// once completes the outcome of a story in which only "a" takes effect.
+func once(details outcome) outcome {
+	return outcome{effects: "a", events: "a", states: "a processed"}.but(details)
 }
 
-// refunded returns the outcome of a story in which "a" becomes dead.
-func refunded(runs string, seen ...string) outcome {
-	return outcome{runs: runs, hooks: "a", states: "a dead", seen: strings.Join(seen, "; ")}
+// refunded completes the outcome of a story in which "a" becomes dead.
+func refunded(details outcome) outcome {
+	return outcome{hooks: "a", states: "a dead"}.but(details)
 }

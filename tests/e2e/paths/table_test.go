@@ -30,7 +30,10 @@ var (
 	}}
 	seed = flag.Uint64("paths.seed", 1, "selects the cells that TestScenarios runs on PostgreSQL and MariaDB")
 
-	scenarios = slices.Concat(contentScenarios, duplicateScenarios, failureScenarios, interruptionScenarios, runScenarios, deadScenarios, operatorScenarios, orderScenarios)
+	scenarios = slices.Concat(
+		contentScenarios, duplicateScenarios, failureScenarios, interruptionScenarios,
+		runScenarios, deadScenarios, operatorScenarios, orderScenarios,
+	)
 )
 
 func TestMain(m *testing.M) {
@@ -69,8 +72,13 @@ const none = "-"
 func (o outcome) but(changes outcome) outcome {
 	field := func(old, changed string) string { return strings.TrimPrefix(cmp.Or(changed, old), none) }
 	return outcome{
-		field(o.runs, changes.runs), field(o.effects, changes.effects), field(o.events, changes.events), field(o.hooks, changes.hooks),
-		field(o.letters, changes.letters), field(o.states, changes.states), field(o.seen, changes.seen),
+		runs:    field(o.runs, changes.runs),
+		effects: field(o.effects, changes.effects),
+		events:  field(o.events, changes.events),
+		hooks:   field(o.hooks, changes.hooks),
+		letters: field(o.letters, changes.letters),
+		states:  field(o.states, changes.states),
+		seen:    field(o.seen, changes.seen),
 	}
 }
 
@@ -80,6 +88,7 @@ func TestScenarios(t *testing.T) {
 		random.Shuffle(len(row), func(i, j int) { row[i], row[j] = row[j], row[i] })
 		return row[:min(2, len(row))]
 	}
+
 	runTable(t, "sqlite", slices.Clone)
 	runTable(t, "postgres", sample)
 	runTable(t, "mariadb", sample)
@@ -92,6 +101,7 @@ func TestAllScenarios(t *testing.T) {
 	}
 }
 
+// coordinates identifies a cell.
 type coordinates struct {
 	scenario scenario
 	path     path
@@ -105,7 +115,7 @@ func (at coordinates) String() string {
 func (s scenario) cells() (row []coordinates) {
 	for _, p := range paths {
 		for _, m := range modes {
-			row = append(row, coordinates{s, p, m})
+			row = append(row, coordinates{scenario: s, path: p, mode: m})
 		}
 	}
 	return slices.DeleteFunc(row, coordinates.impossible)
