@@ -50,23 +50,32 @@ func activityTotals(t *testing.T, s stores, box optional.Box, r activity.Range) 
 
 // historyAwait waits until a query returns the number want.
 func historyAwait(t *testing.T, s stores, want int, query string) {
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		var n int
-		require.NoError(c, s.db.QueryRow(query).Scan(&n))
-		require.Equal(c, want, n)
-	}, time.Minute, 20*time.Millisecond, query)
+	t.Helper()
+
+	testutil.EventuallyNoError(t, "the result of "+query, func() error {
+		var got int
+		if err := s.db.QueryRow(query).Scan(&got); err != nil {
+			return err
+		}
+		if got != want {
+			return fmt.Errorf("got %d, want %d", got, want)
+		}
+		return nil
+	})
 }
 
-// historyRun starts a router, and returns a function that shuts it down.
-func historyRun(t *testing.T, r interface {
-	Run(context.Context) error
-	Running() chan struct{}
-}) (stop func()) {
+// runUntilCanceled is like [testutil.Run], but stops the router by canceling its context instead of calling Close.
+func runUntilCanceled(t *testing.T, r testutil.Router) (stop func()) {
+	t.Helper()
+
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- r.Run(ctx) }()
-	testutil.AwaitRunning(t, r, done)
-	stop = sync.OnceFunc(func() { cancel(); require.NoError(t, <-done) })
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
+
+	stop = sync.OnceFunc(func() {
+		cancel()
+		require.NoError(t, running.Wait())
+	})
 	t.Cleanup(stop)
 	return stop
 }
@@ -109,7 +118,7 @@ func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 
 		_, err = s.db.Exec(`UPDATE inbox_stored SET metadata = '[]' WHERE message_id = 'undecodable'`)
 		require.NoError(t, err)
-		stop := historyRun(t, r)
+		stop := runUntilCanceled(t, r)
 
 		for _, id := range []string{"a", "b", "c", "a"} {
 			require.NoError(t, broker.Publish("orders", message.NewMessage(id, nil)))
@@ -145,7 +154,7 @@ func TestE10_ChainIsCountedWhileObserved(t *testing.T) {
 		r.AddMiddleware(chain...)
 		r.AddConsumerHandler("billing", "orders", broker, failIfBad)
 		stopObserving := s.inbox.Observe(nil, nil)
-		stop := historyRun(t, r)
+		stop := runUntilCanceled(t, r)
 		require.NoError(t, broker.Publish("orders", message.NewMessage("good", nil), message.NewMessage("bad", nil)))
 		historyAwait(t, s, 2, `SELECT (SELECT count(*) FROM inbox_messages) + (SELECT count(*) FROM inbox_stored)`)
 		stop()

@@ -93,7 +93,7 @@ func TestE10_EachFailedDeliveryIsRecordedOnce(t *testing.T) {
 			})
 		}
 
-		stop := historyRun(t, r)
+		stop := runUntilCanceled(t, r)
 		require.NoError(t, broker.Publish("orders", message.NewMessage("good", nil), message.NewMessage("m", nil)))
 		historyAwait(t, s, 4, `SELECT count(*) FROM inbox_stored WHERE state = 'dead'`)
 		_, err = in.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "permanent"})
@@ -273,8 +273,11 @@ func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
 	}
 
 	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-	for deadline := time.Now().Add(time.Minute); len(attemptTexts(t, s.inbox, "billing", "m")) == 0; time.Sleep(250 * time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "the history must start without a restart")
+	testutil.Eventually(t, "the history to start without a restart", func() bool {
+		if len(attemptTexts(t, s.inbox, "billing", "m")) > 0 {
+			return true
+		}
 		attemptsFail(t, s, "m", "error")
-	}
+		return false
+	}, testutil.Every(250*time.Millisecond))
 }

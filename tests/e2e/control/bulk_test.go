@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -293,7 +294,9 @@ func TestB7_GiveUpOfAPageBesideADelivery(t *testing.T) {
 						_, err := store.GiveUp(t.Context(), seqs...)
 						done <- err
 					}()
-					require.Eventually(t, func() bool { return len(done) > 0 || (!c.timesOut && len(f.lines(waiting)) > 0) }, time.Minute, 5*time.Millisecond)
+					testutil.Eventually(t, "GiveUp to return or to wait for the lock", func() bool {
+						return len(done) > 0 || (!c.timesOut && len(f.lines(waiting)) > 0)
+					}, testutil.Every(5*time.Millisecond))
 					return c.result
 				})
 				require.ErrorIs(t, err, c.result)

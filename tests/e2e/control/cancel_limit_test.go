@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -32,7 +33,7 @@ func TestF3_CancelAtTheInFlightLimitIsNoFailure(t *testing.T) {
 			return nil
 		})
 
-		cancelRunRouter(t, r)
+		testutil.Run(t, r)
 		broker.Send("busy")
 		time.Sleep(time.Second)
 		f.accept("canceled", "account", 0)

@@ -70,7 +70,7 @@ func cancelInHandlers(t *testing.T, s stores) {
 			return nil, err
 		})
 
-	cancelRunRouter(t, r)
+	testutil.Run(t, r)
 	deliverAcked(t, shared, message.NewMessage("shared good", nil), message.NewMessage("shared bad", nil))
 	deliverAcked(t, batch, message.NewMessage("batch good", nil), message.NewMessage("batch bad", nil))
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -24,12 +25,12 @@ func eraseWhileLocked(t *testing.T, s stores, lock func(context.Context), erase 
 	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 		lock(ctx)
 		erasing.Go(func() { assert.NoError(t, erase()) })
-		for deadline := time.Now().Add(20 * time.Second); !reached(); time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(deadline) {
+		return testutil.Poll("the erasure to cancel the messages behind the locked one", func() error {
+			if !reached() {
 				return errors.New("the erasure waits for the first message, and has not canceled the later ones")
 			}
-		}
-		return nil
+			return nil
+		}, testutil.Within(20*time.Second))
 	}))
 }
 

@@ -37,7 +37,7 @@ func startEraser(f inboxFixture, before func()) (yielded func() bool) {
 		return errors.Join(inboxErr, outboxErr)
 	})
 
-	cancelRunRouter(f.t, r)
+	testutil.Run(f.t, r)
 	return stopped.Load
 }
 
@@ -80,14 +80,15 @@ func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
 			locked.Wait()
 		})
 
-		pauseAwait(t, "an erasure that yields", yielded)
+		testutil.Eventually(t, "an erasure that yields", yielded)
 
-		pauseAwait(t, "one processed message, and the others canceled", func() bool {
+		want := map[inbox.State]int{inbox.StateHandled: 1, inbox.StateCanceled: handlers - 1}
+		testutil.EventuallyEqual(t, "one processed message, and the others canceled", want, func() map[inbox.State]int {
 			states := map[inbox.State]int{}
 			for i := range handlers {
 				states[f.find(strconv.Itoa(i))[0].State]++
 			}
-			return states[inbox.StateHandled] == 1 && states[inbox.StateCanceled] == handlers-1
+			return states
 		})
 
 		require.Empty(t, f.dump(f.secret))

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -33,7 +35,7 @@ func TestF5_RedeliveryKeepsTheTenantOfAMessageWithoutAKey(t *testing.T) {
 		})
 
 		r.AddConsumerHandler(f.consumer, "orders", broker, func(*message.Message) error { return nil })
-		cancelRunRouter(t, r)
+		testutil.Run(t, r)
 		e := f.envelope("order", "", time.Time{})
 		e.IdempotencyKey = ""
 		_, err = f.store.AcceptOwn(t.Context(), e)
@@ -44,9 +46,12 @@ func TestF5_RedeliveryKeepsTheTenantOfAMessageWithoutAKey(t *testing.T) {
 		again.Metadata.Set("via", "broker")
 		deliverAcked(t, broker, again)
 
-		pauseAwait(t, "the dead redelivery", func() bool {
+		testutil.EventuallyNoError(t, "the dead redelivery", func() error {
 			found := f.find("order")
-			return len(found) == 1 && found[0].State == inbox.StateDead && strings.Contains(found[0].LastError, "broker")
+			if len(found) == 1 && found[0].State == inbox.StateDead && strings.Contains(found[0].LastError, "broker") {
+				return nil
+			}
+			return fmt.Errorf("found %+v", found)
 		})
 
 		require.Equal(t, f.tenant, f.finding("order", inbox.StateDead).Tenant)

@@ -38,13 +38,6 @@ func deliverAcked(t *testing.T, b fake.Subscription, messages ...*message.Messag
 	}
 }
 
-func cancelRunRouter(t *testing.T, r *router.Router) {
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(context.WithoutCancel(t.Context())) }()
-	testutil.AwaitRunning(t, r, ended)
-	t.Cleanup(func() { require.NoError(t, errors.Join(r.Close(), <-ended)) })
-}
-
 // eraseRouter starts a consumer whose handler always fails, with the payload in its error. The
 // message's steps, a metadata value, select these behaviors:
 //   - "early": a middleware fails before the message is deduplicated.
@@ -85,7 +78,7 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 		return failure(msg)
 	})
 
-	cancelRunRouter(f.t, r)
+	testutil.Run(f.t, r)
 
 	return func(tenant, id, steps string) {
 		f.t.Helper()
@@ -114,9 +107,9 @@ func TestF5_InboxEraseBehindARouter(t *testing.T) {
 			require.NoError(t, s.db.QueryRowContext(ctx, "SELECT seq FROM inbox_stored WHERE message_id = 'dead' AND state = 'dead'").Scan(&seq))
 			_, err := f.store.EditDead(ctx, seq, inbox.Edit{Payload: []byte("secret of acme"), By: "operator"})
 			require.NoError(t, err)
-			require.Eventually(t, func() bool {
-				return f.count("inbox_stored WHERE message_id = 'dead' AND state = 'dead'") == 1
-			}, time.Minute, 10*time.Millisecond)
+			testutil.EventuallyEqual(t, "the edited message to be dead again", 1, func() int {
+				return f.count("inbox_stored WHERE message_id = 'dead' AND state = 'dead'")
+			})
 		}
 
 		others := append(f.dump("secret of ACME"), f.dump("other length")...)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -32,7 +33,7 @@ func eraseAfter(f inboxFixture, before func(context.Context)) <-chan error {
 		return err
 	})
 
-	cancelRunRouter(f.t, r)
+	testutil.Run(f.t, r)
 	return results
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -138,7 +139,7 @@ func TestF9_MessageThatErasedItselfStaysSkipped(t *testing.T) {
 			})
 
 			broker.Send(f.consumer)
-			pauseAwait(t, "the ack", func() bool { return broker.Acks() == 1 })
+			testutil.EventuallyEqual(t, "the ack", 1, broker.Acks)
 			r.stop()
 			f.pauseEarlier()
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -105,7 +106,7 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 				for _, id := range slices.Concat(events, events) {
 					broker.Send(id)
 				}
-				pauseAwait(t, "the acks", func() bool { return broker.Acks() == want })
+				testutil.EventuallyEqual(t, "the acks", want, broker.Acks)
 			}
 		}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -76,7 +77,7 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 				r, err := router.New(router.Config{Inbox: store, EnableInbox: router.On, Strict: true, Service: "shop", Name: "eu"}, log)
 				require.NoError(t, err)
 				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
-				return historyRun(t, r)
+				return runUntilCanceled(t, r)
 			}
 
 			table := activity.NewHeartbeatTable(work)
@@ -92,7 +93,13 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 			start()
 			grantNew(optionalAll)
 			var all []activity.Heartbeat
-			require.Eventually(t, func() bool { all, _ = table.Read(t.Context()); return len(all) > 0 }, time.Minute, 200*time.Millisecond)
+			testutil.EventuallyNoError(t, "a heartbeat", func() (err error) {
+				all, err = table.Read(t.Context())
+				if err != nil {
+					return err
+				}
+				return atLeast(1, len(all))
+			}, testutil.Every(200*time.Millisecond))
 
 			host, err := os.Hostname()
 			require.NoError(t, err)
@@ -114,7 +121,7 @@ func TestE11_HeartbeatHasThePurgeLag(t *testing.T) {
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, Retention: router.Retention{Processed: 7 * day, Every: day}}, testlog.New())
 		require.NoError(t, err)
 		r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
-		historyRun(t, r)
+		runUntilCanceled(t, r)
 		time.Sleep(5*time.Minute + 10*time.Second)
 
 		all, err := activity.NewHeartbeatTable(s.work).Read(t.Context())

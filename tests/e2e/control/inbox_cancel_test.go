@@ -225,12 +225,8 @@ func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 				continue
 			}
 
-			select {
-			case got := <-handled:
-				require.Equal(t, id, got)
-			case <-time.After(30 * time.Second):
-				require.FailNow(t, "neither canceled nor handled", "%s: %+v", id, result)
-			}
+			what := fmt.Sprintf("the handling of %s, which was not canceled (%+v)", id, result)
+			require.Equal(t, id, testutil.Receive(t, what, handled, testutil.Within(30*time.Second)))
 		}
 
 		f.accept("last", "", 0)

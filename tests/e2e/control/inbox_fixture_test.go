@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -130,14 +131,9 @@ func (f inboxFixture) subscribe() (messages <-chan *message.Message, stop func()
 func (f inboxFixture) receive(messages <-chan *message.Message, id string) *message.Message {
 	f.t.Helper()
 
-	select {
-	case msg := <-messages:
-		require.Equal(f.t, id, msg.UUID)
-		return msg
-	case <-time.After(30 * time.Second):
-		require.FailNow(f.t, "no delivery of "+id)
-		return nil
-	}
+	msg := testutil.Receive(f.t, "the delivery of "+id, messages, testutil.Within(30*time.Second))
+	require.Equal(f.t, id, msg.UUID)
+	return msg
 }
 
 // handle finishes the delivery of a stored message.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -33,11 +34,14 @@ func withRealClock(t *testing.T, run scenario) {
 
 func (f inboxFixture) awaitState(id string, state inbox.State) {
 	f.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for found := f.find(id); len(found) != 1 || found[0].State != state; found = f.find(id) {
-		require.True(f.t, time.Now().Before(deadline), "%s is not %s: %v", id, state, found)
-		time.Sleep(5 * time.Millisecond)
-	}
+
+	testutil.EventuallyNoError(f.t, fmt.Sprintf("%s to be %s", id, state), func() error {
+		found := f.find(id)
+		if len(found) != 1 || found[0].State != state {
+			return fmt.Errorf("found %+v", found)
+		}
+		return nil
+	})
 }
 
 // purgeAll repeats a purge in small steps until it has finished.
@@ -173,7 +177,7 @@ func withdrawClaimed(f inboxFixture, holding <-chan struct{}, release func(), st
 	f.reschedule(ctx, "last retry", time.Now(), true, inbox.StateWaiting)
 
 	f.awaitState("last", inbox.StateHandled)
-	require.Eventually(t, func() bool { return len(started()) >= 4 }, time.Minute, 5*time.Millisecond)
+	testutil.EventuallyNoError(t, "the handlers' starts", func() error { return atLeast(4, len(started())) })
 	require.ElementsMatch(t, []string{"first", "busy", "last", "last retry"}, started())
 
 	f.reschedule(ctx, "moved", time.Now(), true, inbox.StateAccepted)
@@ -268,7 +272,7 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 					}
 
 					r.AddConsumerHandler(f.consumer, f.consumer, router.Configure(subscriber, cfg), handle)
-					cancelRunRouter(t, r)
+					testutil.Run(t, r)
 				}
 
 				withdrawClaimed(f, holding, release, started.get)
@@ -310,7 +314,7 @@ func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
 			return errors.Join(err, errors.New("declined"))
 		})
 
-		cancelRunRouter(t, r)
+		testutil.Run(t, r)
 		f.accept("erased", "", 0)
 		f.awaitState("erased", inbox.StateCanceled)
 		f.accept("last", "", 0)
@@ -381,7 +385,7 @@ func newCloser(f inboxFixture, mode string) closer {
 		r.AddConsumerHandler(f.consumer, "orders", source, func(msg *message.Message) error { return handle(msg.Context(), msg.UUID) })
 	}
 
-	cancelRunRouter(t, r)
+	testutil.Run(t, r)
 	return c
 }
 
@@ -433,7 +437,7 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 					c.awaitState(tenant, state)
 					if tenant != "first" && tenant != "retry" { // these have no stored row
 						// The memory store erases a handler's own message just after the commit.
-						require.Eventually(t, func() bool { return c.finding(tenant, state).Erased }, time.Minute, time.Millisecond, tenant)
+						testutil.Eventually(t, "the erasure of "+tenant, func() bool { return c.finding(tenant, state).Erased })
 					}
 
 					require.True(t, c.finding("reminder of "+tenant, inbox.StateCanceled).Erased, tenant)
@@ -466,7 +470,7 @@ func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
 			return err
 		})
 
-		cancelRunRouter(t, r)
+		testutil.Run(t, r)
 		f.accept("first", "", 0)
 		f.awaitState("first", inbox.StateHandled)
 

@@ -81,7 +81,7 @@ func startOptionalService(t *testing.T, owner *harness.Database, work *uow.UnitO
 		return errors.Join(s.outbox.Stage(msg.Context(), "invoices", invoice), s.outbox.Stage(msg.Context(), "invoices", invoice))
 	})
 
-	s.stop = historyRun(t, r)
+	s.stop = runUntilCanceled(t, r)
 	return s
 }
 
@@ -90,11 +90,9 @@ func (s *optionalService) count(query string) (n int) {
 	return n
 }
 
-func (s *optionalService) await(condition func() bool) {
+func (s *optionalService) await(what string, condition func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(50 * time.Millisecond) {
-		require.True(s.t, time.Now().Before(deadline), s.log)
-	}
+	testutil.Eventually(s.t, what, condition, testutil.Showing(s.log.String))
 }
 
 // requireWorking checks the features that need no table of migration 3.
@@ -106,7 +104,7 @@ func (s *optionalService) requireWorking() {
 	require.NoError(t, s.input.Publish("orders", message.NewMessage(good, nil), message.NewMessage(bad, nil)))
 	topicAppend(t, s.stores, "invoices", "", bad)
 
-	s.await(func() bool {
+	s.await("the good output and the dead messages", func() bool {
 		return slices.Contains(s.output.IDs(), good) && s.count(`SELECT count(*) FROM inbox_stored WHERE state = 'dead'`) == s.rounds &&
 			s.count(`SELECT count(*) FROM outbox_messages WHERE state = 'dead'`) == s.rounds
 	})
@@ -117,7 +115,7 @@ func (s *optionalService) requireWorking() {
 	_, outErr := s.outbox.Purge(ctx, outboxstore.PurgePolicy{Forwarded: time.Hour})
 	require.NoError(t, errors.Join(findErr, listErr, inErr, outErr))
 
-	s.await(func() bool {
+	s.await("the depth gauges", func() bool {
 		var data metricdata.ResourceMetrics
 		require.NoError(t, s.metrics.Collect(ctx, &data))
 		text := fmt.Sprint(data)
@@ -127,14 +125,14 @@ func (s *optionalService) requireWorking() {
 
 // requireControls checks that the service has gained the features of migration 3, and stops it.
 func (s *optionalService) requireControls() {
-	s.await(func() bool {
+	s.await("the attempt history of the inbox and the outbox", func() bool {
 		s.requireWorking()
 		time.Sleep(500 * time.Millisecond) // the history backs off after a failed write
 		return s.count(`SELECT count(DISTINCT box) FROM inbox_schema_attempts`) == 2
 	})
 
 	topicPause(s.t, s.stores, "invoices")
-	s.await(func() bool {
+	s.await("the pause of the topic and a recurring message", func() bool {
 		return s.log.Has("info", "outbox_topic_paused") && s.count(`SELECT count(*) FROM outbox_messages WHERE topic = 'beats'`) > 0
 	})
 	s.requireQuiet()
@@ -272,7 +270,7 @@ func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
 			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 2))
 			s.requireWorking()
 
-			s.await(func() bool { return s.log.Has("error", "recurring_unavailable") })
+			s.await("the report that schedules are unavailable", func() bool { return s.log.Has("error", "recurring_unavailable") })
 			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 			s.requireControls()
 		})

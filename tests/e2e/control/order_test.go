@@ -3,6 +3,7 @@ package control_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -88,7 +90,9 @@ func (a *orderApp) awaitStored(n int64, ids ...string) {
 	a.t.Helper()
 	handled := len(a.list())
 	a.broker.Send(ids...)
-	pauseAwait(a.t, "the stored messages", func() bool { return pauseStored(a.t, a.s).Waiting == n || len(a.list()) > handled })
+	testutil.Eventually(a.t, fmt.Sprintf("%d stored messages", n), func() bool {
+		return pauseStored(a.t, a.s).Waiting == n || len(a.list()) > handled
+	}, testutil.Showing(func() string { return fmt.Sprintf("stored: %+v", pauseStored(a.t, a.s)) }))
 	require.Len(a.t, a.list(), handled, "a message has overtaken a stored message")
 }
 
@@ -126,7 +130,7 @@ func TestF1_PauseKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 		pauseEnd(t, s)
 		a.broker.Send(ids[7:9]...)
 		a.await(t, 9)
-		pauseAwait(t, "the end of the backlog", func() bool { return pauseStored(t, s).Waiting == 0 })
+		testutil.EventuallyEqual(t, "the end of the backlog", 0, func() int64 { return pauseStored(t, s).Waiting })
 		pauseBilling(t, s)
 		a.awaitStored(3, ids[9:12]...)
 		pauseEnd(t, s)
@@ -196,7 +200,7 @@ func TestF1_PauseDoesNotUseUpTheGracePeriod(t *testing.T) {
 			before := runs.Load()
 			a.reschedule("a", 0)
 
-			pauseAwait(t, "the result of the retry", func() bool {
+			testutil.Eventually(t, "the result of the retry", func() bool {
 				if runs.Load() == before {
 					return false
 				}
@@ -283,11 +287,14 @@ func (a *orderApp) awaitReplayBlocked() {
 		return
 	}
 
-	pauseAwait(a.t, "the merged keys", func() bool {
+	testutil.EventuallyNoError(a.t, "the merged keys", func() error {
 		var rows, keys int
 		const unclaimed = "SELECT count(*), count(DISTINCT ordering_key) FROM inbox_stored WHERE state = 'accepted'"
 		require.NoError(a.t, a.s.db.QueryRowContext(a.t.Context(), unclaimed).Scan(&rows, &keys))
-		return (rows == 2 && keys == 1) || len(a.list()) > 0
+		if (rows == 2 && keys == 1) || len(a.list()) > 0 {
+			return nil
+		}
+		return fmt.Errorf("%d unclaimed rows have %d keys", rows, keys)
 	})
 }
 
@@ -300,7 +307,7 @@ func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
 				stop := a.start(modes[0])
 				a.awaitStored(1, "a1")
 				a.reschedule("a1", 0)
-				pauseAwait(t, "the dead message", func() bool { return pauseStored(t, s).Dead == 1 })
+				testutil.EventuallyEqual(t, "the dead message", 1, func() int64 { return pauseStored(t, s).Dead })
 				stop()
 				a.failing.Store("a2")
 				a.start(modes[1])
@@ -329,7 +336,7 @@ func TestB15_KeysRunInParallelAgainAfterASwitch(t *testing.T) {
 		a.heal("a1")
 		require.Equal(t, []string{"a1", "a2"}, a.await(t, 2))
 
-		pauseAwait(t, "the empty retry queue", func() bool { return pauseStored(t, s).Waiting == 0 })
+		testutil.EventuallyEqual(t, "the empty retry queue", 0, func() int64 { return pauseStored(t, s).Waiting })
 		a.failing.Store("a3")
 		a.broker.Send("a3", "b1")
 		require.Equal(t, "b1", a.await(t, 3)[2])
@@ -349,7 +356,7 @@ func TestB5_ScheduledMessageDoesNotBlockABrokersMessages(t *testing.T) {
 		a.awaitStored(2, "a2", "a3")
 		a.heal("a2")
 		a.await(t, 3)
-		pauseAwait(t, "the empty retry queue", func() bool { return pauseStored(t, s).Waiting == 0 })
+		testutil.EventuallyEqual(t, "the empty retry queue", 0, func() int64 { return pauseStored(t, s).Waiting })
 
 		pauseBilling(t, s)
 		a.awaitStored(2, "a40", "a50")

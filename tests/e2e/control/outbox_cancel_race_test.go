@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -65,7 +66,8 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 			}
 
 			if i%50 == 0 {
-				assert.Eventually(t, func() bool { return broker.count(id) > 0 }, time.Minute, time.Millisecond)
+				published := func() error { return atLeast(1, broker.count(id)) }
+				assert.NoError(t, testutil.Poll("the publication of "+id, published, testutil.Every(time.Millisecond)))
 			}
 
 			time.Sleep(time.Duration(i%11) * 300 * time.Microsecond)
@@ -91,10 +93,16 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 		}
 
 		cancelers.Wait()
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "an empty outbox", func() error {
 			stats, err := o.Stats(t.Context())
-			return err == nil && stats.Pending+stats.Leased == 0
-		}, time.Minute, 10*time.Millisecond)
+			if err != nil {
+				return err
+			}
+			if stats.Pending+stats.Leased != 0 {
+				return fmt.Errorf("%d pending, %d leased", stats.Pending, stats.Leased)
+			}
+			return nil
+		})
 
 		stop()
 		forwarders.Wait()

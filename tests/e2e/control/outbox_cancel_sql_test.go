@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -127,10 +128,15 @@ func TestF3_OutboxPurgeDeletesMarks(t *testing.T) {
 			require.Equal(t, left, outboxCount(t, s.db, "outbox_messages_marks"))
 		}
 
-		require.Eventually(t, func() bool {
-			_, err := o.Purge(ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond})
-			return err == nil && outboxCount(t, s.db, "outbox_messages_marks") == 0
-		}, time.Minute, time.Millisecond)
+		testutil.EventuallyNoError(t, "the purge of the marks", func() error {
+			if _, err := o.Purge(ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond}); err != nil {
+				return err
+			}
+			if left := outboxCount(t, s.db, "outbox_messages_marks"); left != 0 {
+				return fmt.Errorf("%d rows are left", left)
+			}
+			return nil
+		})
 	})
 }
 

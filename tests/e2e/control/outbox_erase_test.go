@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -248,9 +249,9 @@ func TestF5_OutboxEraseFollowsARequeuedRow(t *testing.T) {
 			erased <- result
 		}()
 
-		require.Eventually(t, func() bool {
+		testutil.Eventually(t, "the erasure to wait for the requeue", func() bool {
 			return outboxCount(t, s.db, fmt.Sprintf("pg_stat_activity WHERE %d = ANY (pg_blocking_pids(pid))", backend)) > 0
-		}, time.Minute, 5*time.Millisecond)
+		})
 
 		require.NoError(t, requeue.Commit())
 		require.Equal(t, 301, (<-erased).Messages)

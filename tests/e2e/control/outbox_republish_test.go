@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -76,10 +77,10 @@ func TestF8_RepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 			done <- err
 		}()
 
-		require.Eventually(t, func() (waits bool) {
+		testutil.Eventually(t, "Republish to wait for the erasure", func() (waits bool) {
 			const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 			return s.db.QueryRow(query).Scan(&waits) == nil && waits
-		}, time.Minute, 10*time.Millisecond)
+		})
 
 		require.NoError(t, erasure.Commit())
 		require.NoError(t, <-done)
@@ -132,7 +133,7 @@ func TestF8_RepublishedRowIsClaimedBehindTheScanPosition(t *testing.T) {
 
 		_, err := outboxstore.New(s.work).Republish(t.Context(), o.find("created")[0].Seq)
 		require.NoError(t, err)
-		require.Eventually(t, claims, time.Minute, 20*time.Millisecond)
+		testutil.Eventually(t, "the claim of the republished row", claims)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -42,20 +43,22 @@ func startHung(t *testing.T, s stores) (release func()) {
 	}
 
 	r.AddConsumerHandler("billing", "orders", router.Configure(stored, cfg), func(*message.Message) error { <-released; return nil })
-	historyRun(t, r)
+	runUntilCanceled(t, r)
 	release = sync.OnceFunc(func() { close(released) })
 	t.Cleanup(release)
 
-	topicEventually(t, func() bool {
+	testutil.Eventually(t, "the reports of both hung handlers", func() bool {
 		return log.Has("error", "handle_timeout_exceeded", "job-1") && log.Has("error", "handle_timeout_exceeded", "job-2")
-	})
+	}, testutil.Showing(log.String))
 	return release
 }
 
 func TestE11_HungHandlersAreNamed(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		release := startHung(t, s)
-		topicEventually(t, func() bool { return outboxCount(t, s.db, "inbox_stored_overruns") == 2 })
+		testutil.EventuallyEqual(t, "the stored overruns", 2, func() int {
+			return outboxCount(t, s.db, "inbox_stored_overruns")
+		})
 		item := summaryItems(t, s, summary.LongRunning)[0]
 		require.Equal(t, "2 messages running longer than HandleTimeout: billing", item.Text+": "+item.Where())
 
@@ -65,7 +68,9 @@ func TestE11_HungHandlersAreNamed(t *testing.T) {
 		}
 
 		release()
-		topicEventually(t, func() bool { return len(summaryItems(t, s, summary.LongRunning)) == 0 })
+		testutil.EventuallyEqual(t, "the end of the long-running items", 0, func() int {
+			return len(summaryItems(t, s, summary.LongRunning))
+		})
 	})
 }
 

@@ -54,15 +54,16 @@ func (r *pauseRuns) list() []string {
 
 func (r *pauseRuns) await(t *testing.T, n int) []string {
 	t.Helper()
-	pauseAwait(t, fmt.Sprintf("%d handler runs", n), func() bool { return len(r.list()) >= n })
+	testutil.EventuallyNoError(t, "the handler runs", func() error { return atLeast(n, len(r.list())) })
 	return r.list()
 }
 
-func pauseAwait(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "timed out waiting for %s", what)
+// atLeast is the check of a wait for a count that can pass its goal.
+func atLeast[N int | int64](want, got N) error {
+	if got < want {
+		return fmt.Errorf("got %d, want at least %d", got, want)
 	}
+	return nil
 }
 
 func pauseIDs(n int) (ids []string) {
@@ -112,15 +113,7 @@ func startPauseRouterWith(t *testing.T, cfg router.Config, add func(*router.Rout
 	r, err := router.New(cfg, logs)
 	require.NoError(t, err)
 	add(r)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, result)
-
-	stop := sync.OnceFunc(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-result)
-	})
-	t.Cleanup(stop)
+	stop := testutil.Run(t, r)
 
 	return pauseRouter{r, logs, stop}
 }

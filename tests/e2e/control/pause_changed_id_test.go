@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -54,7 +55,7 @@ func (b *pauseBroker) sendAndAwaitAcks(t *testing.T, ids ...string) {
 	t.Helper()
 	want := b.Acks() + len(ids)
 	b.Send(ids...)
-	pauseAwait(t, "the acks", func() bool { return b.Acks() == want })
+	testutil.EventuallyEqual(t, "the acks", want, b.Acks)
 }
 
 func TestF1_ChangedIDIsNoDuplicateOfAProcessedMessage(t *testing.T) {

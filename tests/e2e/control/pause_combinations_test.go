@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -101,14 +102,14 @@ func TestF1_MessagesStoredDuringAPauseCanBeCanceledAndErased(t *testing.T) {
 		pauseBilling(t, s)
 		startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
 		broker.Send("canceled", "a", "erased", "b")
-		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 4 })
+		testutil.EventuallyEqual(t, "the acks", 4, broker.Acks)
 		_, err := store.Cancel(t.Context(), "billing", "canceled")
 		require.NoError(t, err)
 
 		_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "erased"})
 		require.NoError(t, err)
 		broker.Send("canceled", "erased")
-		pauseAwait(t, "the redeliveries' acks", func() bool { return broker.Acks() == 6 })
+		testutil.EventuallyEqual(t, "the redeliveries' acks", 6, broker.Acks)
 		require.EqualValues(t, 2, pauseStored(t, s).Waiting)
 
 		pauseEnd(t, s)
@@ -133,7 +134,7 @@ func TestF1_RenamedConsumerSkipsItsDuplicatesAfterAPause(t *testing.T) {
 
 		startPauseRouterWith(t, router.Config{Inbox: s.inbox, Service: "shop"}, add)
 		broker.Send("a", "b")
-		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 3 })
+		testutil.EventuallyEqual(t, "the acks", 3, broker.Acks)
 		require.Equal(t, []string{"a"}, runs.list())
 
 		_, err = s.inbox.Resume(t.Context(), "shop/billing")

@@ -3,7 +3,6 @@ package control_test
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -37,7 +36,7 @@ func TestF1_PausedMessagesAreStoredAndKeepTheirOrder(t *testing.T) {
 			r.AddConsumerHandler("shipping", "parcels", parcels, shipping.handle)
 		})
 
-		pauseAwait(t, "the acks", func() bool { return orders.Acks() == 4 })
+		testutil.EventuallyEqual(t, "the acks", 4, orders.Acks)
 		parcels.Send("parcel")
 		shipping.await(t, 1)
 		require.Empty(t, billing.list())
@@ -62,7 +61,7 @@ func TestF1_RedeliveryOfAProcessedMessageIsAcked(t *testing.T) {
 		pauseBilling(t, s)
 		broker.Send("a")
 
-		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 2 })
+		testutil.EventuallyEqual(t, "the acks", 2, broker.Acks)
 		require.Zero(t, pauseStored(t, s))
 	})
 }
@@ -178,7 +177,7 @@ func TestF1_OutdatedPausesAreReadInTheTransaction(t *testing.T) {
 		})
 
 		broker.Send("a", "b")
-		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 2 })
+		testutil.EventuallyEqual(t, "the acks", 2, broker.Acks)
 		require.NotContains(t, runs.list(), "b")
 		require.EqualValues(t, 2-len(runs.list()), pauseStored(t, s).Waiting) // a is handled unless the machine stalls
 	})
@@ -232,7 +231,9 @@ func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
 		})
 
 		runs.await(t, 2)
-		pauseAwait(t, "the release", func() bool { return pauseStored(t, s) == inboxstore.Stored{Accepted: 3} })
+		testutil.EventuallyEqual(t, "the release", inboxstore.Stored{Accepted: 3}, func() inboxstore.Stored {
+			return pauseStored(t, s)
+		})
 		require.Equal(t, ids[:2], runs.list())
 
 		pauseEnd(t, s)
@@ -332,12 +333,14 @@ func startPauseChain(t *testing.T, s stores, subscriber message.Subscriber, topi
 
 	r.AddMiddleware(chain...)
 	r.AddNoPublisherHandler("billing", topic, subscriber, handle)
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { assert.NoError(t, r.Run(ctx)) })
-	t.Cleanup(func() { cancel(); running.Wait() })
 
-	testutil.AwaitRunning(t, r, nil)
+	ctx, cancel := context.WithCancel(context.Background())
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		cancel()
+		assert.NoError(t, running.Wait())
+	})
 }
 
 func TestF1_ChainObeysAPause(t *testing.T) {
@@ -391,13 +394,15 @@ func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
 	r := startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
 	broker.Send("a")
 	runs.await(t, 1)
-	pauseAwait(t, "the warning", func() bool { return r.logged("consumer_pauses_unavailable") > 0 })
+	testutil.EventuallyNoError(t, "the warning", func() error {
+		return atLeast(1, r.logged("consumer_pauses_unavailable"))
+	})
 
 	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 	pauseBilling(t, storesOf(d))
 	broker.Send("b")
 
-	pauseAwait(t, "the acks", func() bool { return broker.Acks() == 2 })
+	testutil.EventuallyEqual(t, "the acks", 2, broker.Acks)
 	require.Equal(t, []string{"a"}, runs.list())
 	require.Equal(t, 1, r.logged("consumer_pauses_unavailable"))
 	require.Empty(t, r.errorsExcept("database_can_lose_messages", "consumer_pauses_unavailable", "control_tables_unusable", "outbox_pauses_unreadable"))

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"database/sql"
+	"fmt"
 	"net"
 	"strconv"
 	"sync"
@@ -126,7 +127,9 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 		}
 	})
 
-	pauseAwait(t, "the first charges", func() bool { return count("SELECT count(*) FROM charges") > 20 })
+	testutil.EventuallyNoError(t, "the first charges", func() error {
+		return atLeast(21, count("SELECT count(*) FROM charges"))
+	})
 
 	// SQL bypasses the shortcut with which a process applies its own pause immediately.
 	paused := exec("INSERT INTO inbox_schema_pauses VALUES ('inbox', 'billing', now(), '', '')")
@@ -135,7 +138,7 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	replicas[0] = replica()
 	time.Sleep(2 * time.Second)
 
-	pauseAwait(t, "the consumers to be canceled", func() bool { return q.state(t).Consumers == 0 })
+	testutil.EventuallyEqual(t, "the consumers to be canceled", 0, func() int { return q.state(t).Consumers })
 	require.NotZero(t, q.state(t).Messages, "the backlog stays in the queue")
 
 	for _, r := range replicas {
@@ -157,8 +160,10 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 		}
 	}()
 
-	pauseAwait(t, "lost=0", func() bool { return count("SELECT count(DISTINCT id) FROM charges") == sent })
-	pauseAwait(t, "all replicas to consume", func() bool { return q.state(t).Consumers == 3 })
+	testutil.EventuallyEqual(t, "a charge for every message (lost=0)", sent, func() int64 {
+		return count("SELECT count(DISTINCT id) FROM charges")
+	})
+	testutil.EventuallyEqual(t, "all replicas to consume", 3, func() int { return q.state(t).Consumers })
 
 	for _, r := range replicas {
 		r.stop()
@@ -195,10 +200,10 @@ func TestF1_SingleActiveConsumerKeepsItsOrder(t *testing.T) {
 			q.send(t, ids[3:]...)
 
 			if enable == router.On { // each replica stores one message
-				pauseAwait(t, "the consumers to be canceled", func() bool { return q.state(t).Consumers == 0 })
+				testutil.EventuallyEqual(t, "the consumers to be canceled", 0, func() int { return q.state(t).Consumers })
 				require.GreaterOrEqual(t, q.state(t).Messages, len(ids)-3-2)
 			} else {
-				pauseAwait(t, "a held message", func() bool { return q.state(t).Messages == len(ids)-3-1 })
+				testutil.EventuallyEqual(t, "a held message", len(ids)-3-1, func() int { return q.state(t).Messages })
 			}
 
 			require.Equal(t, ids[:3], runs.list())
@@ -231,7 +236,9 @@ func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
 			startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", q.name, subscriber, runs.handle) })
 			q.send(t, ids...)
 
-			pauseAwait(t, "the stored messages", func() bool { return pauseStored(t, s).Waiting == int64(len(ids)) })
+			testutil.EventuallyEqual(t, "the stored messages", int64(len(ids)), func() int64 {
+				return pauseStored(t, s).Waiting
+			})
 			require.Empty(t, runs.list())
 
 			pauseEnd(t, s)
@@ -259,9 +266,12 @@ func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 			q.send(t, ids...)
 			startPauseChain(t, s, subscriber, q.name, middleware.RetryPolicy{Hold: 100 * time.Millisecond}, runs.handle)
 
-			pauseAwait(t, "the returned messages", func() bool {
+			testutil.EventuallyNoError(t, "the returned messages", func() error {
 				state := q.state(t)
-				return state.Consumers == 0 && state.Messages == len(ids)
+				if state.Consumers != 0 || state.Messages != len(ids) {
+					return fmt.Errorf("%d consumers, %d of %d messages", state.Consumers, state.Messages, len(ids))
+				}
+				return nil
 			})
 
 			require.NoError(t, subscriber.Ping(t.Context()))
@@ -309,7 +319,9 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 			for range 3 { // more than the delivery limit
 				lost := conn.Load()
 				require.NoError(t, (*lost).Close())
-				pauseAwait(t, "the reconnect", func() bool { return conn.Load() != lost && r.Ready(t.Context()) == nil })
+				testutil.Eventually(t, "the reconnect", func() bool {
+					return conn.Load() != lost && r.Ready(t.Context()) == nil
+				})
 				require.Equal(t, amqp.Queue{Name: q.name, Messages: len(ids)}, q.state(t))
 			}
 
@@ -360,12 +372,14 @@ func TestF1_SuspendingUnderLoadReturnsNoMessage(t *testing.T) {
 	})
 
 	for i := range int64(3) {
-		pauseAwait(t, "some runs", func() bool { return runs.Load() > 100*i+50 })
+		testutil.EventuallyNoError(t, "some runs", func() error { return atLeast(100*i+51, runs.Load()) })
 		pauseBilling(t, s)
-		pauseAwait(t, "the consumer to be canceled", func() bool { return q.state(t).Consumers == 0 })
+		testutil.EventuallyEqual(t, "the consumer to be canceled", 0, func() int { return q.state(t).Consumers })
 		pauseEnd(t, s)
 	}
 
-	pauseAwait(t, "lost=0", func() bool { return runs.Load() >= int64(len(batch)) })
+	testutil.EventuallyNoError(t, "a run for every message (lost=0)", func() error {
+		return atLeast(int64(len(batch)), runs.Load())
+	})
 	require.Zero(t, redelivered.Load())
 }

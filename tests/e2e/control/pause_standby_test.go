@@ -52,7 +52,7 @@ func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 				}
 			}
 
-			pauseAwait(t, "the standby to take over", func() bool { return q.state(t).Consumers == 1 })
+			testutil.EventuallyEqual(t, "the standby to take over", 1, func() int { return q.state(t).Consumers })
 			for _, id := range ids[20:] {
 				require.NoError(t, unconfirmed.Publish(q.name, message.NewMessage(id, nil)))
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -24,7 +25,7 @@ type recurringDeployments struct {
 func (d recurringDeployments) run(service string, schedule router.Recurring, caughtUp func() bool) int {
 	before := d.broker.Count()
 	stop := d.start(service, schedule)
-	topicEventually(d.t, caughtUp)
+	testutil.Eventually(d.t, "the schedule to catch up", caughtUp, testutil.Showing(d.log.String))
 	stop()
 	_, err := topicForwarder(d.t, d.stores.outbox, &d.broker, outboxstore.ForwarderConfig{DeleteForwarded: true}).RunOnce(d.t.Context())
 	require.NoError(d.t, err)
@@ -215,7 +216,8 @@ func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 			awaitPublished(t, &d.broker, 1)
 			require.NoError(t, migrate.Up(t.Context(), db.DB, db.Dialect))
 
-			topicEventually(t, d.has("outbox_messages_recurring", "since IS NULL"))
+			testutil.Eventually(t, "the stored definition", d.has("outbox_messages_recurring", "since IS NULL"),
+				testutil.Showing(d.log.String))
 			require.Equal(t, 1, d.log.Count("error", "recurring_definitions_unavailable"), d.log)
 		})
 	}

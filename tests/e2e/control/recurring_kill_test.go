@@ -72,7 +72,7 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 		}
 	}()
 
-	topicEventually(t, func() bool { return len(effects()) > 0 })
+	testutil.EventuallyNoError(t, "the first effect", func() error { return atLeast(1, len(effects())) })
 
 	random := rand.New(rand.NewPCG(44, 3))
 	killed := 0
@@ -90,7 +90,7 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 
 	end := time.Now().Truncate(time.Second)
 	var ticks []time.Time
-	topicEventually(t, func() bool {
+	testutil.Eventually(t, "the handling of every due tick", func() bool {
 		var unfinished bool
 		require.NoError(t, d.QueryRow(`SELECT EXISTS (SELECT FROM outbox_messages)
 			OR (SELECT done_until FROM outbox_messages_schedules) < $1`, end).Scan(&unfinished))
@@ -130,11 +130,10 @@ func recurringReplica(t *testing.T, dsn string) {
 		return err
 	})
 
-	topicRun(t, r.Run)
+	runUntilCanceled(t, r)
 
 	// GoChannel drops messages until the handler has subscribed, so the forwarder starts later.
 	forwarder := topicForwarder(t, s.outbox, broker, outboxstore.ForwarderConfig{Lease: time.Second, Poll: 100 * time.Millisecond, DeleteForwarded: true})
-	testutil.AwaitRunning(t, r, nil)
 	topicRun(t, forwarder.Run)
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }

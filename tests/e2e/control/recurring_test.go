@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -37,7 +38,7 @@ func (r *recurringReplicas) start(service string, schedules ...router.Recurring)
 		Forwarder: outboxstore.ForwarderConfig{DeleteForwarded: true, Poll: time.Hour},
 	}, r.log)
 	require.NoError(r.t, err)
-	return topicRun(r.t, replica.Run)
+	return runUntilCanceled(r.t, replica)
 }
 
 // runFor runs one replica for d, on the fake clock.
@@ -168,7 +169,7 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 
 		yearly := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs"}
 		stop := r.start("", yearly)
-		topicEventually(t, func() bool { return count() == 1 })
+		testutil.EventuallyEqual(t, "the stored progress", 1, count)
 		stop()
 
 		// Both services continue from the progress without a service name, which has missed a tick.

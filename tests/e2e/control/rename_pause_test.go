@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -31,7 +32,7 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 		broker.Send("a")
 		r := start(router.Config{Service: "shop"})
 
-		pauseAwait(t, "the ack", func() bool { return broker.Acks() == 1 })
+		testutil.EventuallyEqual(t, "the ack", 1, broker.Acks)
 		require.Empty(t, runs.list())
 		require.Equal(t, 1, r.logged("former_consumer_paused"))
 		require.Equal(t, []string{"billing", "shop/billing"}, pausedNames(t, s.inbox))

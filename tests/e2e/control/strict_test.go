@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -51,7 +52,7 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				require.NoError(t, newErr)
 
 				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
-				historyRun(t, r)()
+				runUntilCanceled(t, r)()
 				require.True(t, log.Has("error", "event=startup_warnings", "control_tables_unusable"), log)
 
 				minor := slices.Index(tables, "inbox_schema_routers")
@@ -70,7 +71,7 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 
 			r, err := router.New(strictConfig(optionalWork(t, d, dsn)), nil)
 			require.NoError(t, err)
-			historyRun(t, r)()
+			runUntilCanceled(t, r)()
 		})
 	}
 }
@@ -88,7 +89,7 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 			broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 			handled := make(chan string, 10)
 			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
-			stop := historyRun(t, r)
+			stop := runUntilCanceled(t, r)
 
 			publish := func() {
 				for _, payload := range []string{"1", "2", "2", "1"} {
@@ -104,7 +105,7 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 
 			_, err = store.ReplayDead(t.Context(), dead[0].Seq)
 			require.NoError(t, err)
-			require.Eventually(t, func() bool { return len(handled) == 2 }, time.Minute, 10*time.Millisecond)
+			testutil.EventuallyEqual(t, "the handling of the replay", 2, func() int { return len(handled) })
 
 			publish()
 			stop()

@@ -22,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -112,9 +113,12 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 					return failure
 				}))
 
-				topicEventually(t, func() bool {
+				testutil.EventuallyNoError(t, "one group with a repeated failure", func() error {
 					all := groups(outboxstore.Filter{})
-					return len(all) == 1 && all[0].Last.After(all[0].First)
+					if len(all) != 1 || !all[0].Last.After(all[0].First) {
+						return fmt.Errorf("the groups are %+v", all)
+					}
+					return nil
 				})
 
 				g := groups(outboxstore.Filter{Topic: "orders", Group: cause.Error(), Error: "partition"})[0]
@@ -134,7 +138,9 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 				}
 
 				repaired.Store(true)
-				topicEventually(t, func() bool { return len(groups(outboxstore.Filter{})) == 0 })
+				testutil.EventuallyEqual(t, "the end of the failure groups", 0, func() int {
+					return len(groups(outboxstore.Filter{}))
+				})
 				require.Empty(t, summaryItems(t, s, summary.PublishFailing))
 
 				_, err := store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour})
@@ -276,7 +282,7 @@ func TestE11_ForwardersWriteHeartbeats(t *testing.T) {
 
 		r, err := router.New(router.Config{Outbox: s.outbox, Publisher: publish}, testlog.New())
 		require.NoError(t, err)
-		stop := historyRun(t, r)
+		stop := runUntilCanceled(t, r)
 		time.Sleep(10 * time.Second)
 		require.Regexp(t, oneLive, summaryPage(t, s, "/"))
 
@@ -311,7 +317,7 @@ func TestE11_TimeoutsBeforeTheHandlerAreReported(t *testing.T) {
 		})
 
 		r.AddConsumerHandler("billing", "orders", broker, func(*message.Message) error { return nil })
-		historyRun(t, r)
+		runUntilCanceled(t, r)
 
 		deliver := func(id string, timeouts int64) {
 			slow.Store(timeouts)

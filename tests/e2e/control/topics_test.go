@@ -17,6 +17,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -26,7 +27,7 @@ import (
 
 func awaitPublished(t *testing.T, b *fake.Publisher, n int) {
 	t.Helper()
-	topicEventually(t, func() bool { return b.Count() >= n })
+	testutil.EventuallyNoError(t, "the published messages", func() error { return atLeast(n, b.Count()) })
 }
 
 // topicGroupBroker makes the forwarder publish in groups.
@@ -37,13 +38,6 @@ func (b topicGroupBroker) PublishEach(topic string, messages ...*message.Message
 		errs = append(errs, b.Publish(topic, msg))
 	}
 	return errs
-}
-
-func topicEventually(t *testing.T, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(20 * time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "the condition was not met in time")
-	}
 }
 
 // topicRun calls run in a goroutine until stop is called or the test ends.
@@ -161,7 +155,9 @@ func TestF2_ClaimedRowsAreReleasedWithoutAnAttempt(t *testing.T) {
 		}).Run)
 		<-publishing
 		topicPause(t, s, "orders")
-		topicEventually(t, func() bool { return len(topicPending(t, s)) == 3 })
+		testutil.EventuallyEqual(t, "the release of the claimed rows", 3, func() int {
+			return len(topicPending(t, s))
+		})
 
 		for _, row := range topicPending(t, s) {
 			require.Zero(t, row.Attempt+row.Rejections, row.Envelope.Message.UUID)
@@ -270,7 +266,7 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 		}, nil)
 		require.NoError(t, err)
 
-		stop := topicRun(t, r.Run)
+		stop := runUntilCanceled(t, r)
 		time.Sleep(time.Minute)
 		require.ElementsMatch(t, []string{"orders.us", "mail"}, broker.IDs())
 
@@ -306,10 +302,12 @@ func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	}, log)
 	require.NoError(t, err)
 
-	topicRun(t, r.Run)
+	runUntilCanceled(t, r)
 	topicAppend(t, s, "orders", "", "before")
 	awaitPublished(t, broker, 1)
-	topicEventually(t, func() bool { return log.Has("error", "recurring_unavailable", "migrate up") })
+	testutil.Eventually(t, "the report that schedules are unavailable", func() bool {
+		return log.Has("error", "recurring_unavailable", "migrate up")
+	}, testutil.Showing(log.String))
 
 	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 	topicPause(t, s, "orders")
