@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func TestB1_B11_FailedAcceptedMessageKeepsItsIdentity(t *testing.T) {
@@ -60,13 +61,9 @@ func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
 		retries, err := subscriber.Subscribe(t.Context(), "orders")
 		require.NoError(t, err)
 
-		select {
-		case leased := <-retries:
-			a.postpone("orders", msg("a"), pause)
-			leased.Ack()
-		case <-time.After(deadline):
-			t.Fatal("the retry was not delivered")
-		}
+		leased := testutil.Receive(t, "the retry", retries, beforeDeadline)
+		a.postpone("orders", msg("a"), pause)
+		leased.Ack()
 
 		require.NoError(t, subscriber.Close())
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored(), "a stale ack must not delete the new retry")

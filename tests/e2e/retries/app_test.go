@@ -3,6 +3,7 @@ package retries_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -26,6 +28,9 @@ const (
 	deadline = 30 * time.Second
 	pause    = 2 * time.Minute // longer than a test on the real clock
 )
+
+// beforeDeadline is shorter than the default timeout, during which an expired lease could cause the event anyway.
+var beforeDeadline = testutil.Within(deadline)
 
 var errDown = errors.New("the payment service is unavailable")
 
@@ -123,7 +128,7 @@ func (a *app) startHandler(name, topic string, middlewares ...message.HandlerMid
 	b := newBroker(a.t)
 	r.AddMiddleware(middlewares...)
 	r.AddConsumerHandler(name, topic, router.Configure(b, a.sub), a.handler)
-	a.run(r.Run, r.Running())
+	a.run(r)
 	return b
 }
 
@@ -143,7 +148,7 @@ func (a *app) startPlain(topic, storedTopic string, middlewares ...message.Handl
 	r.AddSubscriberDecorators(a.decorators...)
 	r.AddConsumerHandler("billing", topic, b, a.handler)
 	r.AddConsumerHandler("billing_stored", storedTopic, a.subscriber(), a.handler)
-	a.run(r.Run, r.Running())
+	a.run(r)
 	return b
 }
 
@@ -153,17 +158,18 @@ func (a *app) subscriber() *inboxstore.Subscriber {
 	return s
 }
 
-func (a *app) run(run func(context.Context) error, running <-chan struct{}) {
-	ctx, cancel := context.WithCancel(a.t.Context())
-	done := make(chan error, 1)
-	go func() { defer close(done); done <- run(ctx) }()
-	a.stops = append(a.stops, func() { cancel(); assert.NoError(a.t, <-done) })
+// run starts a router. [app.stop] stops it by canceling its context.
+func (a *app) run(r testutil.Router) {
+	a.t.Helper()
 
-	select {
-	case <-running:
-	case err := <-done:
-		a.t.Fatalf("the router did not start: %v", err)
-	}
+	ctx, cancel := context.WithCancel(a.t.Context())
+	running, err := testutil.Start(ctx, r)
+	require.NoError(a.t, err)
+
+	a.stops = append(a.stops, func() {
+		cancel()
+		assert.NoError(a.t, running.Wait())
+	})
 }
 
 func (a *app) stop() {
@@ -175,9 +181,7 @@ func (a *app) stop() {
 
 func (a *app) await(what string, done func() bool) {
 	a.t.Helper()
-	for end, tick := time.Now().Add(deadline), time.Tick(20*time.Millisecond); !done(); <-tick {
-		require.True(a.t, time.Now().Before(end), "timeout waiting for %s", what)
-	}
+	testutil.Eventually(a.t, what, done, beforeDeadline, testutil.Showing(a.log.String))
 }
 
 // advance moves the fake clock. It panics outside of inMemory.
@@ -273,8 +277,13 @@ func (a *app) dead() []inboxstore.DeadRow {
 // drain waits until all stored messages are finished or dead.
 func (a *app) drain() {
 	a.t.Helper()
-	a.await("an empty inbox", func() bool { s := a.stored(); return s.Accepted+s.Leased+s.Waiting == 0 })
-	a.await("the hooks' commit callbacks", func() bool { return a.openHooks.Load() == 0 })
+	testutil.EventuallyNoError(a.t, "an empty inbox", func() error {
+		if s := a.stored(); s.Accepted+s.Leased+s.Waiting != 0 {
+			return fmt.Errorf("stored: %+v", s)
+		}
+		return nil
+	}, beforeDeadline)
+	testutil.EventuallyEqual(a.t, "the hooks' commit callbacks", 0, a.openHooks.Load, beforeDeadline)
 }
 
 // finish drains the inbox, stops the routers and returns all effects in order.

@@ -111,7 +111,7 @@ func TestB14_AttemptOfEachMessageInOneTransaction(t *testing.T) {
 			})
 
 		r.AddConsumerHandler("shared", "orders", router.Configure(shared, router.SubscriberConfig{Batch: 3}), record)
-		a.run(r.Run, r.Running())
+		a.run(r)
 
 		for consumer, b := range map[string]*broker{"batched": batched, "shared": shared} {
 			for _, id := range []string{"b", "c", "c"} {

@@ -50,7 +50,7 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 				func(*message.Message) error { return backoff.RetryAfter(100) })
 		}
 
-		a.run(r.Run, r.Running())
+		a.run(r)
 
 		for _, c := range cases {
 			a.consumer = c.name

@@ -7,13 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 func (a *app) startOnInbox(handler string) {
 	r := a.newRouter()
 	r.AddConsumerHandler(handler, "orders", a.subscriber(), a.handler)
-	a.run(r.Run, r.Running())
+	a.run(r)
 }
 
 func TestB4_B12_ServiceNameKeepsTheSubscriberBacklog(t *testing.T) {
@@ -32,7 +33,9 @@ func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
 		a.accept(msg("a"))
 		a.cfg.Service = "shop"
 		a.start()
-		a.await("the warning", func() bool { return a.log.Count("error", "event=backlog_under_former_name") == 1 })
+		testutil.EventuallyEqual(t, "the warning", 1, func() int {
+			return a.log.Count("error", "event=backlog_under_former_name")
+		}, beforeDeadline)
 
 		a.stop()
 		require.Empty(t, a.effects.all())
@@ -113,7 +116,7 @@ func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
 		r := a.newRouter()
 		named := newBroker(t)
 		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		r.AddConsumerHandler("billing", "orders", named, a.handler)
 		require.NoError(t, r.RunHandlers(t.Context()))
 		unnamed.send(withPayload("a", "unnamed"))
@@ -129,7 +132,7 @@ func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
 		r := a.newRouter()
 		b := newBroker(t)
 		r.AddNoPublisherHandler("billing", "orders", b, a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		a.fail(b, msg("retried"))
 		a.kill(b, msg("replayed"))
 

@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
@@ -37,7 +38,7 @@ func startDeadLetter(a *app, middlewares ...message.HandlerMiddleware) unfinishe
 
 	a.down.Store(true)
 	resume()
-	a.await("the dead letter", func() bool { return len(topic.all()) == 1 })
+	testutil.EventuallyEqual(a.t, "the dead letter", 1, func() int { return len(topic.all()) }, beforeDeadline)
 	a.down.Store(false)
 
 	return unfinishedDeadLetter{app: a, broker: b, queue: queue, finishPublish: finishPublish}

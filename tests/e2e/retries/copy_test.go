@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -58,7 +59,7 @@ func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {
 				b.send(ordered("a"))
 				a.down.Store(true)
 				resume()
-				a.await("the dead letter", func() bool { return len(topic.all()) == 1 })
+				testutil.EventuallyEqual(t, "the dead letter", 1, func() int { return len(topic.all()) }, beforeDeadline)
 				a.down.Store(false)
 
 				b, resume = receiver(a, b)
@@ -105,7 +106,7 @@ func TestB6_CountBeforeStartIgnoresTheCopyOfAnAcceptedMessage(t *testing.T) {
 		b := a.start()
 		a.down.Store(true)
 		a.accept(msg("a"))
-		a.await("the failure", func() bool { return a.stored().Waiting == 1 })
+		testutil.EventuallyEqual(t, "the failure", 1, func() int64 { return a.stored().Waiting }, beforeDeadline)
 		b.send(msg("a"))
 		require.Equal(t, 1, a.attempts("a"))
 	})
@@ -134,7 +135,7 @@ func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
 		original := first.push(msg("a"))
 		<-started
 		duplicate := second.push(msg("a"))
-		a.await("the copy's count", func() bool { return a.attempts("a") == 2 })
+		testutil.EventuallyEqual(t, "the copy's count", 2, func() int { return a.attempts("a") }, beforeDeadline)
 
 		close(proceed) // either failure can be written first
 		assert.True(t, first.acked(original))

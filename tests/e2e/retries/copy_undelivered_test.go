@@ -47,7 +47,7 @@ func TestB6_ResendRunsIfNothingDeliversItsReplay(t *testing.T) {
 			b := newBroker(t)
 			r.AddMiddleware(chain...)
 			r.AddConsumerHandler("billing", "orders", b, a.handler)
-			a.run(r.Run, r.Running())
+			a.run(r)
 
 			requireResendRuns(t, a, b)
 		})

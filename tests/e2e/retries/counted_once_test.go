@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -71,11 +72,11 @@ func TestA15_FailureReleasesItsLeaseOutsideAFullPool(t *testing.T) {
 		free := <-filled
 		defer free()
 
-		a.await("the release", func() bool {
+		testutil.EventuallyEqual(t, "the release", 0, func() int {
 			var leases int
 			require.NoError(t, other.QueryRow("SELECT count(*) FROM inbox_messages WHERE message_id = 'a'").Scan(&leases))
-			return leases == 0
-		})
+			return leases
+		}, beforeDeadline)
 
 		free()
 		require.True(t, b.acked(m))

@@ -27,7 +27,7 @@ import (
 func (a *app) consume(topic string, subscriber message.Subscriber) {
 	r := a.newRouter()
 	r.AddConsumerHandler("billing", topic, router.Configure(subscriber, a.sub), a.handler)
-	a.run(r.Run, r.Running())
+	a.run(r)
 }
 
 func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
@@ -57,7 +57,7 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 				require.Empty(t, a.dead())
 
 				h.down.Store(false)
-				a.await("the dead messages", func() bool { return len(a.dead()) == 3 })
+				testutil.EventuallyEqual(t, "the dead messages", 3, func() int { return len(a.dead()) }, beforeDeadline)
 				require.Empty(t, a.finish())
 				require.ElementsMatch(t, []string{"a", "b", "c"}, h.commits.all())
 				require.Zero(t, a.hookFailures())

@@ -118,7 +118,7 @@ func TestB14_FailedHookDoesNotNackToADiscardingBroker(t *testing.T) {
 		b := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", discarding{b}, a.handler)
 
-		a.run(r.Run, r.Running())
+		a.run(r)
 		require.True(t, a.log.Has("error", "OnDead may not run", "the broker dead-letters"))
 
 		b.send(msg("a"))

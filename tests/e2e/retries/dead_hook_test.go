@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -338,7 +339,7 @@ func TestB14_MessageIsNotDeadBeforeTheHookCommits(t *testing.T) {
 			}
 
 			require.Zero(t, <-deadAtCommit)
-			a.await("a dead message", func() bool { return len(a.dead()) == 1 })
+			testutil.EventuallyEqual(t, "a dead message", 1, func() int { return len(a.dead()) }, beforeDeadline)
 		})
 	}
 }

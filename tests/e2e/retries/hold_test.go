@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -51,7 +52,7 @@ func (a *app) consumeOrdered(ackDeadline time.Duration, middlewares ...message.H
 	r.AddMiddleware(middlewares...)
 	closed, cancel := context.WithCancel(context.Background())
 	r.AddConsumerHandler("billing", "orders", router.Configure(orderedBroker{b, ackDeadline, closed, cancel}, a.sub), a.handler)
-	a.run(r.Run, r.Running())
+	a.run(r)
 	return b
 }
 
@@ -273,7 +274,7 @@ func TestB6_HandlerThatOutlastsTheAckDeadlineFails(t *testing.T) {
 				runs := a.countRuns()
 				b := a.start()
 				m, expire := b.pushUntil(msg("a"))
-				a.await("the handler", func() bool { return runs.Load() == 1 })
+				testutil.EventuallyEqual(t, "the handler", 1, runs.Load, beforeDeadline)
 
 				expire()
 				require.True(t, b.acked(m))

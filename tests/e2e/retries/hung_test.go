@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -70,7 +71,7 @@ func TestB12_RetryLimitIsStored(t *testing.T) {
 		a.cfg.Accepted.HandleTimeout = time.Millisecond
 		a.failWithDeadline(a.start(), msg("a"), 2*time.Second)
 		a.retry()
-		a.await("the dead message", func() bool { return len(a.dead()) == 1 })
+		testutil.EventuallyEqual(t, "the dead message", 1, func() int { return len(a.dead()) }, beforeDeadline)
 		require.Contains(t, a.dead()[0].LastError, "HandleTimeout")
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -126,7 +127,7 @@ func (l *leaseApp) startInMode(mode string, middlewares ...message.HandlerMiddle
 		r.AddConsumerHandler(l.consumer, "orders", source, handle)
 	}
 
-	l.run(r.Run, r.Running())
+	l.run(r)
 	return b
 }
 
@@ -214,7 +215,7 @@ func TestB4_LostLeaseIsReported(t *testing.T) {
 		defer release()
 
 		l.start(before(func(*message.Message) error { waiting.Add(1); <-released; return nil }))
-		l.await("both deliveries", func() bool { return waiting.Load() == 2 })
+		testutil.EventuallyEqual(l.t, "both deliveries", 2, waiting.Load, beforeDeadline)
 		_, err := l.db.ExecContext(t.Context(), "UPDATE inbox_stored SET receipt = 'taken over'")
 		require.NoError(t, err)
 

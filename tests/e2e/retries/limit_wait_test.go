@@ -22,7 +22,7 @@ func TestB6_WaitingForTheInFlightLimitSpendsNoAttempt(t *testing.T) {
 		r := a.newRouter()
 		b := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(serialBroker{b}, a.sub), a.slowJob)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		b.push(msg("running"))
 		advance(time.Second)
 		a.accept(msg("waiting")) // it gets the slot with half of the time that it needs

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -248,7 +249,9 @@ func TestF1_RenamedConsumerStoresConcurrentPausedMessages(t *testing.T) {
 			b.push(msg(strconv.Itoa(i)))
 		}
 
-		a.await("the stored messages", func() bool { return a.stored().Waiting == n })
+		testutil.EventuallyEqual(t, "the stored messages", n, func() int64 {
+			return a.stored().Waiting
+		}, beforeDeadline)
 	}, "sqlite")
 }
 
@@ -372,7 +375,7 @@ func TestF3_RetryThatWaitsForTheInFlightLimitCanBeCanceled(t *testing.T) {
 		}))
 
 		r.AddConsumerHandler("billing", "orders", router.Parallel(router.Configure(b, a.sub), 1), a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		a.fail(b, msg("a"))
 		b.push(msg("slow"))
 		<-holding
@@ -411,7 +414,7 @@ func TestB7_RedeliveryKeepsTheKeyOfADeadMessage(t *testing.T) {
 		a.sub.IdempotencyKey = nil
 		b := a.start()
 		a.failAccepted(keyed("a"))
-		a.await("the dead message", func() bool { return len(a.dead()) == 1 })
+		testutil.EventuallyEqual(t, "the dead message", 1, func() int { return len(a.dead()) }, beforeDeadline)
 		a.fail(b, msg("a"))
 		a.accept(keyed("b"))
 		a.drain()

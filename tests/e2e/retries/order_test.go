@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func TestB11_AcceptedAndBrokerMessagesShareOneQueue(t *testing.T) {
@@ -54,7 +56,9 @@ func TestB11_RedundantRetryDoesNotBlockItsKey(t *testing.T) {
 		a.fail(b, ordered("1"), ordered("2"))
 		a.accept(ordered("3"))
 		b.send(msg("1")) // like an overlapping delivery, it does not see the retry and leaves it in place
-		a.await("the blocked messages", func() bool { return len(a.effects.all()) == 3 })
+		testutil.EventuallyEqual(t, "the blocked messages", 3, func() int {
+			return len(a.effects.all())
+		}, beforeDeadline)
 		require.Equal(t, []string{"1", "2", "3"}, a.effects.all())
 	})
 }

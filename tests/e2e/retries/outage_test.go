@@ -144,7 +144,7 @@ func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
 		r.AddMiddleware(eagerBreaker(), wm.Timeout(2*time.Second))
 		r.AddConsumerHandler("billing", "orders", orders, a.handler)
 		r.AddConsumerHandler("stock", "returns", returns, a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		orders.redeliver(msg("m1"), new(atomic.Int64))
 		advance(10 * time.Second)
 		end()

@@ -23,7 +23,7 @@ func (a *app) startForwarding(name, target string, published *recorder) *broker 
 	r.AddHandler(name, name, router.Configure(b, a.sub), target, nil, func(m *message.Message) ([]*message.Message, error) {
 		return []*message.Message{m}, a.failIfDown(m)
 	})
-	a.run(r.Run, r.Running())
+	a.run(r)
 
 	return b
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -170,7 +171,7 @@ func TestB6_MiddlewaresSeeOnlyTheTimeoutOfAnOverdueMessage(t *testing.T) {
 				})
 
 				first, expire := b.pushUntil(msg("a", "deliveries", "1"))
-				a.await("the handler", func() bool { return runs.Load() == 1 })
+				testutil.EventuallyEqual(t, "the handler", 1, runs.Load, beforeDeadline)
 				expire()
 				require.True(t, b.acked(first))
 
@@ -286,7 +287,7 @@ func TestB6_StrictShowsNoSuccessToAMiddlewareThatChangesIDs(t *testing.T) {
 		a.stop()
 		a.start(rename)
 		a.retry()
-		a.await("the dead message", func() bool { return len(a.dead()) == 1 })
+		testutil.EventuallyEqual(t, "the dead message", 1, func() int { return len(a.dead()) }, beforeDeadline)
 		a.stop()
 
 		a.sub.MessageID = func(*message.Message) string { return "b" } // the remedy

@@ -40,7 +40,7 @@ func (a *app) startStalling(stall time.Duration) *broker {
 	})
 
 	r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
-	a.run(r.Run, r.Running())
+	a.run(r)
 	return b
 }
 

@@ -59,7 +59,7 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoHeldMessage(t *testing.T) {
 				})
 
 				r.AddConsumerHandler("billing", "orders", router.Configure(deadlineBroker{b}, a.sub), a.handler)
-				a.run(r.Run, r.Running())
+				a.run(r)
 
 				full.Store(true)
 				held := b.push(msg("a"))

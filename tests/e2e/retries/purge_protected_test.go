@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -30,11 +31,11 @@ func (a *app) expireSingly() {
 		return err
 	}))
 
-	a.await("the end of the purge", func() bool {
+	testutil.EventuallyEqual(a.t, "the end of the purge", 0, func() int64 {
 		n, err := a.sql.Purge(a.t.Context(), inboxstore.Retention{Processed: time.Hour}, 1)
 		require.NoError(a.t, err)
-		return n == 0
-	})
+		return n
+	}, beforeDeadline)
 }
 
 // The second copy of a message that a middleware rejects is stored under another ID than that of its inbox row. The purge

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -33,14 +34,11 @@ func (a *app) retriesOf(id string) <-chan *message.Message {
 }
 
 func (a *app) receive(retries <-chan *message.Message) *message.Message {
-	select {
-	case retry := <-retries:
-		a.t.Cleanup(func() { retry.Nack() })
-		return retry
-	case <-time.After(deadline):
-		a.t.Fatal("timeout waiting for a retry")
-		return nil
-	}
+	a.t.Helper()
+
+	retry := testutil.Receive(a.t, "a retry", retries, beforeDeadline)
+	a.t.Cleanup(func() { retry.Nack() })
+	return retry
 }
 
 // begin calls TryBegin and commits, whatever the outcome.

@@ -49,7 +49,7 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 		other := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(limited, a.sub), a.handler)
 		r.AddConsumerHandler("mail", "orders", other, a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		rescue := <-limited.subscribed
 
 		mail := other.push(msg("mail"))
@@ -77,7 +77,7 @@ func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
 		r := a.newRouter()
 		b := newLimitedBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, router.SubscriberConfig{EnableInbox: router.Off}), a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		require.False(t, (<-b.subscribed).CanStore(t.Context()))
 	})
 }
@@ -116,7 +116,7 @@ func TestA23_B12_RescueKeepsMessagesThatShareAnID(t *testing.T) {
 		b := newLimitedBroker(t)
 		r.AddMiddleware(qualifyID)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 
 		var concurrent sync.WaitGroup
 		for _, region := range []string{"north", "south", "east", "north", "south", "east"} {
@@ -153,7 +153,7 @@ func TestA23_OtherBrokersStartWithoutDelay(t *testing.T) {
 		began := time.Now()
 		r.AddConsumerHandler("billing", "orders", lateBroker{newBroker(t), first}, a.handler)
 		r.AddConsumerHandler("mail", "orders", lateBroker{newBroker(t), first}, a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		require.Zero(t, time.Since(began)) // by the fake clock
 	})
 }

@@ -36,7 +36,9 @@ func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 			a.cfg.Service = c.service
 			a.sub = router.SubscriberConfig{EnableInbox: c.inbox}
 			a.startHandler(c.handler, c.topic)
-			a.await(c.name, func() bool { return a.log.Has("info", "messages of another service", "warehouse/stock") })
+			a.await("the end of the report in the case "+c.name, func() bool {
+				return a.log.Has("info", "messages of another service", "warehouse/stock")
+			})
 
 			a.stop()
 			require.Equal(t, c.count, a.log.Count("info", c.line...)+a.log.Count("error", c.line...), c.name)

@@ -55,7 +55,7 @@ func TestB12_HandlerThatChangesTopicLeavesItsRetries(t *testing.T) {
 		b := newBroker(t)
 		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
 		handler := r.AddConsumerHandler("billing", "orders", b, a.handler)
-		a.run(r.Run, r.Running())
+		a.run(r)
 		a.fail(b, msg("a"))
 		handler.Stop()
 		<-handler.Stopped()
@@ -80,7 +80,7 @@ func TestB12_DecoratorThatRenamesTheTopicKeepsRetries(t *testing.T) {
 		r := a.newRouter()
 		b := newBroker(t)
 		r.Router.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler) // as cqrs processors do
-		a.run(r.Run, r.Running())
+		a.run(r)
 		a.fail(b, msg("a"))
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())
