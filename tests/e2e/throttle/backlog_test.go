@@ -66,13 +66,15 @@ func serveBacklog(t *testing.T, s *site, n int) (heap int) {
 	s.awaitStarts(fixture.Size(10, 500))
 	s.accept(envelopes("small", "", "small", 1))
 	earlier := len(s.started())
-	s.await(func() bool { return slices.Contains(s.started(), "small0") })
+	s.await("the start of the other tenant's message", func() bool { return slices.Contains(s.started(), "small0") })
 
 	position := slices.Index(s.started(), "small0") + 1 - earlier
 	require.LessOrEqual(t, position, 10, "starts until the other tenant's first message")
 
 	hold.Store(true) // once all slots are held, every claimed message has started
-	s.await(func() bool { return int(held.Load()) == rule.Running })
+	testutil.EventuallyEqual(t, "a held message in every slot", rule.Running, func() int {
+		return int(held.Load())
+	}, testutil.Showing(s.log.String))
 	require.Equal(t, len(s.started()), s.count("(SELECT DISTINCT seq FROM updates) AS u"), "updated rows")
 
 	heap = liveHeap() - before

@@ -1,8 +1,6 @@
 package throttle
 
 import (
-	"context"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -74,15 +72,7 @@ func (s *cooldownSite) start() (deliveries *atomic.Int32, stop func()) {
 	})
 
 	addCharge(r, s.app, s.subscriber(store, throttle.Config{Workers: 1}), router.SubscriberConfig{}, s.call)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, result)
-
-	stop = sync.OnceFunc(func() {
-		assert.NoError(s.t, r.Close())
-		assert.NoError(s.t, <-result)
-	})
-	s.t.Cleanup(stop)
+	stop = testutil.Run(s.t, r)
 
 	return deliveries, stop
 }
@@ -96,9 +86,11 @@ func TestCooldownStopsAllReplicasAndSurvivesARestart(t *testing.T) {
 		for _, prefix := range []string{"b", "c"} {
 			first, stopFirst := s.start()
 			second, stopSecond := s.start()
-			s.await(func() bool { return first.Load()+second.Load() > 0 })
+			s.await("the first delivery", func() bool { return first.Load()+second.Load() > 0 })
 			s.accept(envelopes("", "", prefix, 2))
-			s.await(func() bool { return (first.Load() > 2 && second.Load() > 2) || len(s.started()) > 1 })
+			s.await("three deliveries on each replica, or a second start", func() bool {
+				return (first.Load() > 2 && second.Load() > 2) || len(s.started()) > 1
+			})
 			stopFirst()
 
 			stopSecond()

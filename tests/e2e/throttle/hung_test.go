@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
@@ -30,10 +31,13 @@ func TestA20_InterruptedMessageDoesNotTakeTheSlotFirst(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 
-		go func() { _ = r.Run(ctx) }() // the shutdown times out
+		// The result of Run is not checked, because the shutdown times out.
+		_, err = testutil.Start(ctx, r)
+		require.NoError(t, err)
+
 		s.awaitStarts(1)
 		stop()
-		s.await(func() bool { return s.count("shop_stored WHERE state = 'leased'") == 0 })
+		s.awaitRows(0, "shop_stored WHERE state = 'leased'")
 
 		s.replica(router.Config{}, router.Leased, one, s.record)
 		require.Equal(t, []string{"a0", "b0", "b1", "c0", "a0", "a1"}, s.awaitStarts(6)[:6])

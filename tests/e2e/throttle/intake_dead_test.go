@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
@@ -71,10 +73,15 @@ func TestB18_KeyOfADeadMessageOutlivesTheRetention(t *testing.T) {
 		require.Equal(t, "x", p.refunds[0].IdempotencyKey)
 
 		require.NoError(t, p.Deliver("billing", order("3", "", "x")))
-		s.await(func() bool {
-			_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
-			return err == nil && s.count("inbox_messages WHERE consumer = 'billing'") == 0
-		})
+		testutil.EventuallyNoError(t, "the purge of the intake's inbox row", func() error {
+			if _, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100); err != nil {
+				return err
+			}
+			if left := s.count("inbox_messages WHERE consumer = 'billing'"); left != 0 {
+				return fmt.Errorf("%d rows are left", left)
+			}
+			return nil
+		}, testutil.Showing(s.log.String))
 
 		require.Zero(t, p.replayAll())
 		require.Zero(t, s.count("inbox_messages WHERE consumer = 'billing'"), "a skipped replay reserves nothing")
@@ -119,10 +126,15 @@ func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
 		require.ErrorIs(t, p.Advance(0), errUnavailable)
 		reject(order("resent", "", "w"))
 		require.ErrorIs(t, p.Deliver("billing", order("resent", "", "w")), errUnavailable)
-		s.await(func() bool {
-			_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
-			return err == nil && s.count("inbox_messages WHERE consumer = '(dead hook)/billing'") == 0
-		})
+		testutil.EventuallyNoError(t, "the purge of the hook's inbox row", func() error {
+			if _, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100); err != nil {
+				return err
+			}
+			if left := s.count("inbox_messages WHERE consumer = '(dead hook)/billing'"); left != 0 {
+				return fmt.Errorf("%d rows are left", left)
+			}
+			return nil
+		}, testutil.Showing(s.log.String))
 		require.ErrorIs(t, p.Advance(time.Minute), errUnavailable)
 		require.Len(t, p.refunds, 2, "after a replay or a resend, and a purge")
 
@@ -217,7 +229,7 @@ func TestB18_FailedPublishToTheDeadLetterTopicKeepsTheIntakesRecord(t *testing.T
 	})
 
 	require.NoError(t, broker.Publish("payments", message.NewMessage("1", nil)))
-	s.await(func() bool { return s.count("shop_stored WHERE state = 'accepted' AND rejections = 1") == 1 })
+	s.awaitRows(1, "shop_stored WHERE state = 'accepted' AND rejections = 1")
 	require.Equal(t, 1, s.count("inbox_messages WHERE consumer = 'billing'"))
 }
 

@@ -98,14 +98,7 @@ func (s *site) serve(cfg router.Config, add func(*router.Router)) {
 	require.NoError(s.t, err)
 
 	add(r)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, result)
-
-	s.t.Cleanup(func() {
-		require.NoError(s.t, r.Close())
-		require.NoError(s.t, <-result)
-	})
+	testutil.Run(s.t, r)
 }
 
 func inEachMode(t *testing.T, test func(*testing.T, *site, router.SubscriberConfig)) {

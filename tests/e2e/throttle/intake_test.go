@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
@@ -105,7 +106,9 @@ func TestB18_IntakeKeepsAMessageThatACrashedReplicaHasLeased(t *testing.T) {
 		require.ErrorIs(t, intake(msg), inbox.ErrInFlight)
 
 		s.exec("UPDATE inbox_messages SET lease_until = recorded_at")
-		s.await(func() bool { return intake(msg) == nil })
+		testutil.EventuallyNoError(t, "the intake after the lease has expired", func() error {
+			return intake(msg)
+		}, testutil.Showing(s.log.String))
 		require.Equal(t, 1, s.count("shop_stored"))
 	})
 }

@@ -1,9 +1,7 @@
 package throttle
 
 import (
-	"context"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -37,17 +35,7 @@ func (s *site) runService(cfg router.Config, handlers ...addHandler) (stop func(
 		add(r, store)
 	}
 
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, result)
-
-	stop = sync.OnceFunc(func() {
-		require.NoError(s.t, r.Close())
-		require.NoError(s.t, <-result)
-	})
-	s.t.Cleanup(stop)
-
-	return stop
+	return testutil.Run(s.t, r)
 }
 
 func (s *site) throttledAs(handler, name string) addHandler {
@@ -73,7 +61,7 @@ func intakeAs(handler, name, target string, ids ...string) addHandler {
 }
 
 func (s *site) awaitDrained() {
-	s.await(func() bool { return s.count("shop_stored WHERE state <> 'processed'") == 0 })
+	s.awaitRows(0, "shop_stored WHERE state <> 'processed'")
 }
 
 // processAs accepts the messages m0 to m(n-1), and waits until they are handled or skipped.
@@ -95,7 +83,7 @@ func TestB18_IntakeIsNotAFormerName(t *testing.T) {
 			onEachDatabase(t, func(t *testing.T, s *site) {
 				cfg := router.Config{Service: "pay", NewService: c.newService}
 				s.runService(cfg, intakeAs("intake", otherName[c.target], c.target, "m0", "m1"))
-				s.await(func() bool { return s.count("shop_stored") == 2 })
+				s.awaitRows(2, "shop_stored")
 
 				if c.recorded { // by an earlier release
 					_, err := s.inbox.NameConsumer(t.Context(), c.target, otherName[c.target])

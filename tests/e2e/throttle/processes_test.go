@@ -91,13 +91,18 @@ func TestB18_LimitsHoldAcrossProcessesAndFaults(t *testing.T) {
 				require.NoError(t, []func() error{server.Kill, server.Stop}[round%2]())
 				f.publish(fleetKeys)
 				require.NoError(t, server.Start(t.Context()))
-				f.await("a connection", func() bool { return f.db.Ping() == nil })
+				testutil.EventuallyNoError(t, "a connection", f.db.Ping, fleetInterval)
 				f.progress(10)
 				f.pauseAndResume()
 				f.progress(20)
 			}
 
-			f.await("all messages", func() bool { return f.processed() >= f.published })
+			testutil.EventuallyNoError(t, "all messages", func() error {
+				if processed := f.processed(); processed < f.published {
+					return fmt.Errorf("%d of %d are processed", processed, f.published)
+				}
+				return nil
+			}, fleetInterval)
 			for _, p := range f.replicas {
 				p.kill()
 			}
@@ -227,7 +232,9 @@ func (f *fleet) start() {
 		}
 	})
 
-	f.await("a replica's startup", func() bool { return strings.Contains(f.readCalls(), fmt.Sprintln("ready", cmd.Process.Pid, 0)) })
+	testutil.Eventually(f.t, "a replica's startup", func() bool {
+		return strings.Contains(f.readCalls(), fmt.Sprintln("ready", cmd.Process.Pid, 0))
+	}, fleetInterval)
 	f.replicas = append(f.replicas, process{cmd.Process.Pid, kill})
 }
 
@@ -241,14 +248,14 @@ func (f *fleet) replace(i int) {
 
 // busyReplica waits until a replica is in a handler, and returns its index.
 func (f *fleet) busyReplica() (i int) {
-	f.await("a running handler", func() bool {
+	testutil.Eventually(f.t, "a running handler", func() bool {
 		f.refill()
 		calls := f.readCalls()
 		i = slices.IndexFunc(f.replicas, func(p process) bool {
 			return strings.Count(calls, fmt.Sprintf("start %d ", p.pid)) > strings.Count(calls, fmt.Sprintf("end %d ", p.pid))
 		})
 		return i >= 0
-	})
+	}, fleetInterval)
 
 	return i
 }
@@ -280,12 +287,8 @@ func (f *fleet) processed() int {
 	return f.number(`SELECT count(*) FROM inbox_messages WHERE consumer = $1 AND state = 'p'`, consumer)
 }
 
-func (f *fleet) await(what string, condition func() bool) {
-	f.t.Helper()
-	for end := time.Now().Add(fixture.Timeout); !condition(); time.Sleep(50 * time.Millisecond) {
-		require.True(f.t, time.Now().Before(end), "timeout waiting for %s", what)
-	}
-}
+// fleetInterval spaces out the checks of a wait, which query the server or read all recorded calls.
+var fleetInterval = testutil.Every(50 * time.Millisecond)
 
 // refill maintains a backlog, and returns the number of processed messages.
 func (f *fleet) refill() int {
@@ -298,7 +301,13 @@ func (f *fleet) refill() int {
 func (f *fleet) progress(n int) {
 	f.t.Helper()
 	n += f.processed()
-	f.await("progress", func() bool { return f.refill() >= n })
+
+	testutil.EventuallyNoError(f.t, "progress", func() error {
+		if processed := f.refill(); processed < n {
+			return fmt.Errorf("%d of %d messages are processed", processed, n)
+		}
+		return nil
+	}, fleetInterval)
 }
 
 // pauseAndResume pauses the consumer until it has been idle for longer than the bursts take to refill.
@@ -307,11 +316,11 @@ func (f *fleet) pauseAndResume() {
 	_, err := store.Pause(f.t.Context(), inbox.Pause{Name: consumer})
 	require.NoError(f.t, err)
 
-	f.await("the pause", func() bool {
+	testutil.Eventually(f.t, "the pause", func() bool {
 		f.refill()
 		return f.number(`SELECT count(*) FROM inbox_stored WHERE state = 'leased'`) == 0 &&
 			f.number(`SELECT count(*) FROM leases WHERE until - $1::interval > now() - interval '1s'`, fleetLease.String()) == 0
-	})
+	}, fleetInterval)
 
 	_, err = store.Resume(f.t.Context(), consumer)
 	require.NoError(f.t, err)

@@ -121,7 +121,7 @@ func TestB18_RefilledRatesArePurged(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		s.exec("INSERT INTO shop_stored_rates VALUES ('charge', 'old', 1, 1, 2), ('charge', 'new', 1, 1, 9000000000000000), ('other', 'old', 1, 1, 2), ('other', 'new', 1, 1, 2)")
 		s.replica(router.Config{}, router.Leased, throttle.Config{}, s.record)
-		s.await(func() bool { return s.count("shop_stored_rates WHERE consumer = 'charge' AND tenant_id = 'old'") == 0 })
+		s.awaitRows(0, "shop_stored_rates WHERE consumer = 'charge' AND tenant_id = 'old'")
 		require.Equal(t, 3, s.count("shop_stored_rates"))
 	})
 }

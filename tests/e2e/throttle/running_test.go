@@ -30,7 +30,7 @@ func (s *site) holding() (handler message.NoPublishHandlerFunc, release func()) 
 // awaitLimit waits until a later claim has reached the limit.
 func (s *site) awaitLimit(name string) {
 	s.exec("UPDATE shop_stored_throttles SET limit_name = '', limited_at = 0")
-	s.await(func() bool { return s.count("shop_stored_throttles WHERE limit_name = '"+name+"'") == 1 })
+	s.awaitRows(1, "shop_stored_throttles WHERE limit_name = '"+name+"'")
 }
 
 func TestB18_RunningHoldsAcrossReplicas(t *testing.T) {
@@ -63,7 +63,7 @@ func TestB18_TransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
 			s.accept(envelopes("a", "", "a", 2))
 			s.replica(router.Config{Accepted: inboxstore.SubscriberConfig{Lease: 300 * time.Millisecond}}, router.Transactional, oneAtATime, handler)
 			s.awaitStarts(1)
-			s.await(func() bool { return s.count("shop_stored WHERE lease_until < "+now) == 1 })
+			s.awaitRows(1, "shop_stored WHERE lease_until < "+now)
 
 			s.awaitLimit("running")
 			require.Len(t, s.started(), 1)
@@ -137,7 +137,9 @@ func TestB18_RetryQueueSharesTheSlots(t *testing.T) {
 		return s.record(msg)
 	})
 
-	s.await(func() bool { return slices.Contains(s.started(), "old5") && slices.Contains(s.started(), "new5") })
+	s.await("the starts of old5 and new5", func() bool {
+		return slices.Contains(s.started(), "old5") && slices.Contains(s.started(), "new5")
+	})
 	require.Less(t, len(s.started()), 100)
 }
 

@@ -174,7 +174,11 @@ func TestB18_SearchContinuesWhileTheLimitIsReached(t *testing.T) {
 	s.accept(scheduled, envelopes("z", "", "z", 1), envelopes(fixture.ID(300), "", "a", 200))
 	handler, release := s.holding()
 	s.replica(router.Config{}, router.Leased, throttle.Config{Total: oneAtATime.Total, PerTenant: each(oneAtATime.Total)}, handler)
-	s.await(func() bool { return s.count("shop_stored_throttles WHERE last_tenant = '"+fixture.ID(599)+"'") == 1 })
+
+	// A later search may move the position again, so the checks are frequent.
+	testutil.EventuallyEqual(t, "the search to reach the last scheduled tenant", 1, func() int {
+		return s.count("shop_stored_throttles WHERE last_tenant = '" + fixture.ID(599) + "'")
+	}, testutil.Every(5*time.Millisecond), testutil.Showing(s.log.String))
 
 	release()
 	require.Equal(t, []string{"a0", "z0"}, s.awaitStarts(2)[:2])

@@ -4,6 +4,7 @@ package throttle
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -26,7 +27,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
-	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
@@ -161,14 +161,27 @@ func (s *site) started() []string {
 	return slices.Clone(s.starts)
 }
 
-func (s *site) await(condition func() bool) {
+func (s *site) await(what string, condition func() bool) {
 	s.t.Helper()
-	require.Eventually(s.t, condition, fixture.Timeout, 5*time.Millisecond, "log: %s", s.log)
+	testutil.Eventually(s.t, what, condition, testutil.Showing(s.log.String))
+}
+
+// awaitRows waits until [site.count] returns want.
+func (s *site) awaitRows(want int, from string) {
+	s.t.Helper()
+	testutil.EventuallyEqual(s.t, "the rows of "+from, want, func() int { return s.count(from) },
+		testutil.Showing(s.log.String))
 }
 
 func (s *site) awaitStarts(n int) []string {
 	s.t.Helper()
-	s.await(func() bool { return len(s.started()) >= n })
+
+	testutil.EventuallyNoError(s.t, fmt.Sprintf("%d starts", n), func() error {
+		if started := len(s.started()); started < n {
+			return fmt.Errorf("%d messages have started", started)
+		}
+		return nil
+	}, testutil.Showing(s.log.String))
 	return s.started()
 }
 
@@ -205,14 +218,7 @@ func (s *site) replica(settings router.Config, mode router.Mode, cfg throttle.Co
 	require.NoError(s.t, err)
 
 	r.AddConsumerHandler(consumer, consumer, router.Configure(s.subscriber(store, cfg), router.SubscriberConfig{Mode: mode}), handler)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, result)
-
-	s.t.Cleanup(func() {
-		require.NoError(s.t, r.Close())
-		require.NoError(s.t, <-result)
-	})
+	testutil.Run(s.t, r)
 }
 
 func each(rule throttle.Rule) func(string) throttle.Rule {
