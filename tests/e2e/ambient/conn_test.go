@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -91,14 +92,14 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 		discard := use(func(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) })
 
 		require.NoError(t, discard(t.Context()))
-		require.Eventually(t, ended, patience, tick)
+		testutil.Eventually(t, "the end of the discarded session", ended)
 
 		require.NoError(t, f.work.Do(t.Context(), discard))
-		require.Eventually(t, ended, patience, tick)
+		testutil.Eventually(t, "the end of the session discarded in a transaction", ended)
 		require.ErrorIs(t, f.work.Do(t.Context(), use(func(conn *sql.Conn) {
 			_, _ = conn.ExecContext(context.Background(), `SELECT pg_advisory_unlock_all()`)
 		})), uow.ErrLostContext)
-		require.Eventually(t, ended, patience, tick, "the refused call could not free its locks")
+		testutil.Eventually(t, "the end of the session whose rejected call could not free its locks", ended)
 
 		require.Error(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			return use(func(conn *sql.Conn) {
@@ -107,14 +108,14 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 			})(ctx)
 		}))
 
-		require.Eventually(t, ended, patience, tick, "the aborted transaction could not free its locks")
+		testutil.Eventually(t, "the end of the session whose aborted transaction could not free its locks", ended)
 		outer := must(db.Conn(t.Context()))
 		defer outer.Close()
 
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			return outer.QueryRowContext(ctx, `SELECT pg_backend_pid()`).Scan(&backend)
 		}))
-		require.Eventually(t, ended, patience, tick, "the Conn can no longer reset its session")
+		testutil.Eventually(t, "the end of the session that its Conn can no longer reset", ended)
 		require.Equal(t, []string{"a", "a"}, f.committed(t))
 
 		require.NoError(t, f.work.Do(t.Context(), use(func(*sql.Conn) {})))
@@ -122,7 +123,7 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 		require.NoError(t, use(func(conn *sql.Conn) {
 			require.Equal(t, healthy, backend, "a Conn that is closed normally leaves its connection in the pool")
 			must(f.admin.Exec(`SELECT pg_terminate_backend($1)`, backend))
-			require.Eventually(t, ended, patience, tick)
+			testutil.Eventually(t, "the end of the terminated session", ended)
 			require.Error(t, f.work.Do(t.Context(), conn.PingContext), "Ping checks the session of the Conn")
 		})(t.Context()))
 	})
@@ -146,7 +147,12 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 					requests.Go(func() { assert.NoError(t, db.exec(t.Context(), markPaid)) })
 				}
 
-				assert.Eventually(t, func() bool { return f.count(t, blocked) == limit }, patience, tick)
+				assert.NoError(t, testutil.Poll("the requests to block", func() error {
+					if got := f.count(t, blocked); got != limit {
+						return fmt.Errorf("%d of %d are blocked", got, limit)
+					}
+					return nil
+				}))
 				assert.NoError(t, db.exec(uow.Detach(msg.Context()), insert("audit")))
 				request, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
@@ -156,7 +162,7 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 			})
 		})
 
-		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+		testutil.EventuallyEqual(t, "the acks", 1, queue.Acks)
 		requests.Wait()
 		require.NoError(t, db.exec(t.Context(), markPaid))
 		require.Equal(t, 1, log.Count("error", "ambient_limit_misplaced", "SetMaxOpenConns"))
@@ -177,7 +183,9 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 			go func() { conns <- must(limited.Conn(context.Background())) }()
 		}
 
-		require.Eventually(t, func() bool { return limited.Stats().WaitCount == 2 }, patience, tick)
+		testutil.EventuallyEqual(t, "both callers to wait for a connection", 2, func() int64 {
+			return limited.Stats().WaitCount
+		})
 		require.NoError(t, first.Close())
 
 		for _, conn := range []*sql.Conn{<-conns, <-conns} {

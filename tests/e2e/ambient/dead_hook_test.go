@@ -18,6 +18,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -118,7 +119,9 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 				f.await(t, log, deadRows, len(ids))
 				require.Empty(t, f.committed(t), log)
 				require.Equal(t, len(ids), f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
-				require.Eventually(t, func() bool { return strings.Count(log.String(), hookSkipped) >= len(ids) }, patience, tick)
+				testutil.Eventually(t, "a report of each skipped hook", func() bool {
+					return strings.Count(log.String(), hookSkipped) >= len(ids)
+				}, testutil.Showing(log.String))
 
 				fails.Store(true)
 				_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
@@ -170,7 +173,7 @@ func TestB14_DriverErrorsOfAnUnusableTransactionRunNoHook(t *testing.T) {
 				})
 			})
 
-			require.Eventually(t, func() bool { return queue.Acks() == 2 }, patience, tick)
+			testutil.EventuallyEqual(t, "the acks", 2, queue.Acks)
 			require.NotZero(t, f.count(t, deadRows)) // the cancellation can miss its statement
 			require.Zero(t, hooks.Load(), log)
 		})

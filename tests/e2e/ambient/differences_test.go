@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -209,7 +210,7 @@ func TestA29_DryRunLogsInSharedTransactions(t *testing.T) {
 			})
 		})
 
-		require.Eventually(t, func() bool { return queue.Acks() == 8 }, patience, tick)
+		testutil.EventuallyEqual(t, "the acks", 8, queue.Acks)
 		require.Equal(t, orders(8), f.committed(t))
 		require.Equal(t, "error_tolerated", findings(t, log.String()))
 	})

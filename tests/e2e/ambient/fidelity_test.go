@@ -15,6 +15,7 @@ import (
 	"github.com/lib/pq"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
@@ -315,7 +316,7 @@ func TestA29_CancellationOutsideIsThatOfThePool(t *testing.T) {
 		require.NoError(t, tx.exec(ctx, insert("a")))
 
 		cancel()
-		require.Eventually(t, func() bool { return f.pool.Stats().InUse == 0 }, patience, tick)
+		testutil.EventuallyEqual(t, "the release of the connection", 0, func() int { return f.pool.Stats().InUse })
 		require.Error(t, tx.commit(ctx))
 		require.Empty(t, f.committed(t))
 	})

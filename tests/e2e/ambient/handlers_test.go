@@ -38,20 +38,15 @@ func (f *fixture) serve(t *testing.T, add func(*router.Router)) *testlog.Logger 
 	require.NoError(t, err)
 
 	add(r)
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, ended)
-
-	t.Cleanup(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-ended)
-	})
+	testutil.Run(t, r)
 
 	return log
 }
 
 func (f *fixture) await(t *testing.T, log *testlog.Logger, rows string, n int) {
-	require.EventuallyWithT(t, func(t *assert.CollectT) { require.Equal(t, n, f.count(t, rows), log) }, patience, 10*tick)
+	t.Helper()
+	testutil.EventuallyEqual(t, "the rows of "+rows, n, func() int { return f.count(t, rows) },
+		testutil.Showing(log.String))
 }
 
 const processed = "inbox_messages WHERE consumer = 'billing'"
@@ -89,7 +84,7 @@ func TestA29_HandlersChargeOnce(t *testing.T) {
 				log := f.serve(t, func(r *router.Router) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: batch}), failing(f.open(t).save))
 				})
-				require.Eventually(t, func() bool { return queue.Acks() == 2*len(ids) }, patience, tick)
+				testutil.EventuallyEqual(t, "the acks", 2*len(ids), queue.Acks)
 
 				f.await(t, log, processed, len(ids))
 				require.Equal(t, ids, f.committed(t))
@@ -174,7 +169,7 @@ func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
 			})
 		})
 
-		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+		testutil.EventuallyEqual(t, "the acks", 1, queue.Acks)
 		require.Equal(t, []string{"a", "b"}, f.committed(t), log)
 	})
 }
@@ -266,7 +261,7 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 			})
 		})
 
-		require.Eventually(t, func() bool { return queue.Acks() == 3 }, patience, tick)
+		testutil.EventuallyEqual(t, "the acks", 3, queue.Acks)
 		require.Equal(t, orders(3), f.committed(t))
 		require.Equal(t, len(sites), log.Count("error", "context_lost"), log)
 
@@ -294,7 +289,7 @@ func TestA29_BatchHandlerChargesOnce(t *testing.T) {
 			})
 		})
 
-		require.Eventually(t, func() bool { return queue.Acks() == 2*len(ids) }, patience, tick)
+		testutil.EventuallyEqual(t, "the acks", 2*len(ids), queue.Acks)
 		f.await(t, log, processed, len(ids))
 		require.Equal(t, ids, f.committed(t))
 	})
@@ -332,7 +327,7 @@ func TestA26_A29_StricterLevelOfBeginIsRejected(t *testing.T) {
 					})
 				})
 
-				require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+				testutil.EventuallyEqual(t, "the acks", 1, queue.Acks)
 				if err := <-result; level == sql.LevelSerializable {
 					require.NoError(t, err)
 				} else {

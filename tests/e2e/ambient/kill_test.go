@@ -95,10 +95,14 @@ func runChild() {
 	}))
 
 	go func() { log.Fatal(r.Run(context.Background())) }()
-	for deadline := time.Now().Add(patience); queue.Acks() < 2*killedOrders; time.Sleep(tick) {
-		if time.Now().After(deadline) {
-			log.Fatal("the messages were not handled")
+	err = testutil.Poll("the acks", func() error {
+		if acks := queue.Acks(); acks < 2*killedOrders {
+			return fmt.Errorf("got %d, want %d", acks, 2*killedOrders)
 		}
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
 	}
 
 	fmt.Println("done")

@@ -2,16 +2,17 @@ package ambient
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -27,13 +28,21 @@ func (f *fixture) fill(t *testing.T) (free func()) {
 
 // awaitRenewals waits until the only lease in table has been extended twice.
 func (f *fixture) awaitRenewals(t *testing.T, table string) {
+	t.Helper()
+
 	seen := map[string]bool{}
-	require.EventuallyWithT(t, func(t *assert.CollectT) {
+	testutil.EventuallyNoError(t, "two renewals of the lease in "+table, func() error {
 		var until string
-		require.NoError(t, f.admin.QueryRow(`SELECT lease_until FROM `+table).Scan(&until))
+		if err := f.admin.QueryRow(`SELECT lease_until FROM ` + table).Scan(&until); err != nil {
+			return err
+		}
+
 		seen[until] = true
-		require.Greater(t, len(seen), 2)
-	}, patience, 10*tick)
+		if len(seen) <= 2 {
+			return fmt.Errorf("the lease has had only these ends: %v", seen)
+		}
+		return nil
+	})
 }
 
 func onFullPools(t *testing.T, run func(*testing.T, *fixture, *inboxstore.Store)) {
@@ -70,7 +79,7 @@ func TestA15_LeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 			result <- err
 		}()
 
-		require.Eventually(t, started.Load, patience, tick)
+		testutil.Eventually(t, "the handler's start", started.Load)
 		free := f.fill(t)
 		f.awaitRenewals(t, "inbox_messages")
 		close(finish)

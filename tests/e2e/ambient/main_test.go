@@ -23,7 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-const patience, tick = time.Minute, 5 * time.Millisecond
+const patience = time.Minute
 
 var databases = &harness.Pool{
 	PostgresDriver: "postgres", Connections: 8,

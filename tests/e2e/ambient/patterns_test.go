@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -152,12 +154,22 @@ var patterns = []pattern{
 
 		go func() {
 			defer cancel()
-			assert.Eventually(s.t, func() bool { return s.count(s.t, sleeping) > 0 }, patience, tick)
+			assert.NoError(s.t, testutil.Poll("the start of the statement", func() error {
+				if s.count(s.t, sleeping) == 0 {
+					return errors.New("no session is sleeping")
+				}
+				return nil
+			}))
 		}()
 
 		s.site = nextLine()
 		_ = s.exec(short, `SELECT pg_sleep(60)`)
-		assert.Eventually(s.t, func() bool { return s.count(s.t, sleeping) == 0 }, patience, tick)
+		assert.NoError(s.t, testutil.Poll("the cancellation of the statement", func() error {
+			if sessions := s.count(s.t, sleeping); sessions != 0 {
+				return fmt.Errorf("%d sessions are sleeping", sessions)
+			}
+			return nil
+		}))
 		return s.exec(ctx, insert("a"))
 	}},
 

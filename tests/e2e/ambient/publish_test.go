@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -235,7 +236,7 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 					})
 				})
 
-				require.Eventually(t, func() bool { return queue.Acks() == len(ids) }, patience, tick)
+				testutil.EventuallyEqual(t, "the acks", len(ids), queue.Acks)
 				require.Equal(t, ids, s.committed(t))
 				require.Equal(t, map[string][]string{"dry run": ids}[mode], s.events(t))
 
@@ -346,7 +347,7 @@ func TestA29_InboxPublisherWithOwnLogsALostContext(t *testing.T) {
 			})
 		})
 
-		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+		testutil.EventuallyEqual(t, "the acks", 1, queue.Acks)
 		require.Equal(t, []string{"detached", "lost"}, f.events(t))
 		require.Equal(t, "context_lost", findings(t, log.String()))
 		require.Contains(t, log.String(), site)
