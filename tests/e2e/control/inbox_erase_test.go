@@ -264,9 +264,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 			return errors.Join(err, results[outcome])
 		})
 
-		ended := make(chan error)
-		go func() { ended <- r.Run(t.Context()) }()
-		testutil.AwaitRunning(t, r, ended)
+		stop := testutil.Run(t, r)
 
 		for outcome := range results {
 			f.accept("accepted "+outcome, "", 0)
@@ -275,8 +273,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, <-erased)
 		}
 
-		require.NoError(t, r.Close())
-		require.NoError(t, <-ended)
+		stop()
 		require.Empty(t, erased, "an erased message must not be retried")
 
 		for outcome := range results {

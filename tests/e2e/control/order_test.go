@@ -14,7 +14,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/cenkalti/backoff/v5"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -174,7 +173,7 @@ func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 		r.AddNoPublisherHandler("billing", "orders", a.broker, a.handle)
 		r.AddNoPublisherHandler("billing retries", "orders", stored, a.handle)
 		pauseBilling(t, s)
-		go func() { assert.NoError(t, r.Run(t.Context())) }()
+		runUntilCanceled(t, r)
 		a.awaitStored(6, ids[:6]...)
 		pauseEnd(t, s)
 
