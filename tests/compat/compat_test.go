@@ -5,12 +5,12 @@ package compat
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
@@ -40,7 +40,12 @@ func (s *seen) require(t *testing.T, want ...string) {
 	t.Helper()
 
 	slices.Sort(want)
-	require.Eventually(t, func() bool { return len(s.IDs()) >= len(want) }, time.Minute, time.Millisecond, "lost=1: %q", s.IDs())
+	testutil.EventuallyNoError(t, "the messages", func() error {
+		if got := s.IDs(); len(got) < len(want) {
+			return fmt.Errorf("lost=%d: got %q, want %q", len(want)-len(got), got, want)
+		}
+		return nil
+	})
 	require.Equal(t, want, slices.Sorted(slices.Values(s.IDs())))
 
 	inOrder := slices.DeleteFunc(s.IDs(), func(id string) bool { return !strings.Contains(id, "in order") })
@@ -115,9 +120,7 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 		deliver(id)
 	}
 
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, stopped)
+	stop := testutil.Run(t, r)
 
 	first := []string{
 		"leased", "failed", "new", // delivered by the broker
@@ -146,6 +149,5 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	require.NoError(t, err)
 	require.NotEqual(t, inboxstore.Accepted, results[0].Outcome)
 
-	require.NoError(t, r.Close())
-	require.NoError(t, <-stopped)
+	stop()
 }

@@ -94,9 +94,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 				}
 
 				require.NoError(t, processor.AddHandlers(handler))
-				stopped := make(chan error, 1)
-				go func() { stopped <- r.Run(t.Context()) }()
-				testutil.AwaitRunning(t, r, stopped)
+				stop := testutil.Run(t, r)
 
 				command, err := commands.Marshaler.Marshal(&Transfer{ID: "bad"})
 				require.NoError(t, err)
@@ -104,10 +102,11 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 				command.Metadata.Set(requestreply.OperationIDMetadataKey, "operation")
 				require.NoError(t, broker.Publish("transfers", command))
 
-				require.Eventually(t, func() (handled bool) {
-					require.NoError(t, db.Get(&handled, `SELECT count(*) = 1 FROM inbox_messages WHERE consumer = 'bank' AND state = 'p'`))
-					return handled
-				}, fixture.Timeout, time.Millisecond)
+				testutil.EventuallyEqual(t, "the inbox row of the command", 1, func() int {
+					var processed int
+					require.NoError(t, db.Get(&processed, `SELECT count(*) FROM inbox_messages WHERE consumer = 'bank' AND state = 'p'`))
+					return processed
+				})
 
 				events := 0
 				require.NoError(t, db.Get(&events, `SELECT count(*) FROM outbox_messages WHERE topic = 'events'`))
@@ -130,8 +129,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 					assert.Equal(t, "1", reply.Metadata.Get(requestreply.HasErrorMetadataKey))
 				}
 
-				require.NoError(t, r.Close())
-				require.NoError(t, <-stopped)
+				stop()
 			})
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -90,9 +89,8 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 				}),
 			))
 
-			stopped := make(chan error, 1)
-			go func() { stopped <- r.Run(t.Context()) }()
-			testutil.AwaitRunning(t, r, stopped)
+			running, err := testutil.Start(t.Context(), r)
+			require.NoError(t, err)
 
 			place := func(id string) {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return bus.Publish(ctx, OrderPlaced{ID: id}) }, uow.Retry(100)))
@@ -101,20 +99,22 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 				place(fixture.ID(i))
 			}
 
-			require.Eventually(t, func() bool { return fixture.Effects(t, db, "shipping") == 20 }, fixture.Timeout, 10*time.Millisecond)
+			testutil.EventuallyEqual(t, "the effects of shipping", 20, func() int {
+				return fixture.Effects(t, db, "shipping")
+			})
 
 			// A running handler can finish and commit during shutdown.
 			place("last")
 			<-begun
 			closed := make(chan error, 1)
 			go func() { closed <- r.Close() }()
-			require.Eventually(t, func() bool {
+			testutil.Eventually(t, "the start of the shutdown", func() bool {
 				return log.Has("info", "Closing router")
-			}, fixture.Timeout, time.Millisecond)
+			}, testutil.Showing(log.String))
 
 			close(finish)
 			require.NoError(t, <-closed)
-			require.NoError(t, <-stopped)
+			require.NoError(t, running.Wait())
 			require.Equal(t, 21, fixture.Effects(t, db, "billing"))
 			require.Equal(t, 21, fixture.Effects(t, db, "shipping"))
 

@@ -125,25 +125,25 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 					require.NoError(t, err)
 				}
 
-				done := make(chan error, 1)
-				go func() { done <- r.Run(context.Background()) }()
-				testutil.AwaitRunning(t, r, done)
-
-				defer func() {
-					require.NoError(t, r.Close())
-					require.NoError(t, <-done)
-				}()
+				stop := testutil.Run(t, r)
+				defer stop()
 
 				for i := 0; !c.stored && i < messages; i++ {
 					broker.in <- broker.message(fmt.Sprint(i))
 				}
 
-				require.Eventually(t, func() bool {
+				testutil.EventuallyNoError(t, "every message to be finished or dead", func() error {
 					counts, err := store.Stored(t.Context(), "billing")
-					return err == nil && counts.Dead+broker.finished.Load() == messages
-				}, fixture.Timeout, 20*time.Millisecond)
+					if err != nil {
+						return err
+					}
+					if finished := broker.finished.Load(); counts.Dead+finished != messages {
+						return fmt.Errorf("%d finished and %d dead, want %d in total", finished, counts.Dead, messages)
+					}
+					return nil
+				})
 
-				require.Eventually(t, func() bool { return broker.retained() == 0 }, fixture.Timeout, 200*time.Millisecond)
+				testutil.EventuallyEqual(t, "the release of every payload", 0, broker.retained, testutil.Every(200*time.Millisecond))
 			})
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -106,7 +107,7 @@ func (c tally) start(t *testing.T, cfg router.Config, mode string, level sql.Iso
 		r.AddConsumerHandler("count", "orders", router.Configure(broker, settings), func(msg *message.Message) error { return c.add(msg.Context(), 1) })
 	}
 
-	running(t, r)
+	testutil.Run(t, r)
 	for i := range 2 * n {
 		require.NoError(t, broker.Publish("orders", message.NewMessage(fixture.ID(i/2), nil)))
 	}
@@ -126,7 +127,9 @@ func TestA26_HandlerRunsAtItsIsolationLevel(t *testing.T) {
 			database, mode, _ := strings.Cut(name, "/")
 			c := newTally(t, database)
 			log := c.start(t, router.Config{}, mode, sql.LevelSerializable, n)
-			require.Eventually(t, func() bool { return c.query(t, processedRows) == n }, 4*fixture.Timeout, 10*time.Millisecond, "%s", log)
+			testutil.EventuallyEqual(t, "the processed messages", n, func() int {
+				return c.query(t, processedRows)
+			}, testutil.Within(4*fixture.Timeout), testutil.Showing(log.String))
 			require.Equal(t, n, c.query(t, `SELECT n FROM tally`))
 			require.NotContains(t, log.String(), "isolation_level_ignored")
 		})
@@ -142,7 +145,9 @@ func TestA26_StricterNestedLevelIsLoggedOnce(t *testing.T) {
 			database, mode, _ := strings.Cut(name, "/")
 			c := newTally(t, database)
 			log := c.start(t, router.Config{}, mode, sql.LevelDefault, 4)
-			require.Eventually(t, func() bool { return c.query(t, processedRows) == 4 }, fixture.Timeout, 10*time.Millisecond, "%s", log)
+			testutil.EventuallyEqual(t, "the processed messages", 4, func() int {
+				return c.query(t, processedRows)
+			}, testutil.Showing(log.String))
 			require.Equal(t, 1, log.Count("error", "isolation_level_ignored", "consumer=count", "asked=Serializable", "level=Read Committed", "SubscriberConfig.Isolation"), "%s", log)
 		})
 	}
@@ -153,7 +158,9 @@ func TestA26_StrictKeepsTheMessageOfAStricterNestedLevel(t *testing.T) {
 	c := newTally(t, "postgres")
 	cfg := router.Config{Strict: true, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
 	log := c.start(t, cfg, "transactional", sql.LevelRepeatableRead, 1)
-	require.Eventually(t, func() bool { return c.query(t, `SELECT count(*) FROM inbox_stored`) == 1 }, fixture.Timeout, 10*time.Millisecond, "%s", log)
+	testutil.EventuallyEqual(t, "the stored message", 1, func() int {
+		return c.query(t, `SELECT count(*) FROM inbox_stored`)
+	}, testutil.Showing(log.String))
 	require.Zero(t, c.query(t, processedRows))
 	require.Zero(t, c.query(t, `SELECT n FROM tally`))
 	require.Contains(t, log.String(), "Config.Strict rejects isolation_level_ignored")
@@ -237,12 +244,14 @@ func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 				return message.Messages{out}, c.add(msg.Context(), 1)
 			})
 
-			running(t, r)
+			testutil.Run(t, r)
 			for i := range n {
 				require.NoError(t, broker.Publish("orders", message.NewMessage(fixture.ID(i), nil)))
 			}
 
-			require.Eventually(t, func() bool { return c.query(t, processedRows) == n }, 4*fixture.Timeout, 50*time.Millisecond, "%s", log)
+			testutil.EventuallyEqual(t, "the processed messages", n, func() int {
+				return c.query(t, processedRows)
+			}, testutil.Within(4*fixture.Timeout), testutil.Showing(log.String))
 			require.False(t, log.Has("error", "isolation_level_ignored"), "%s", log)
 			require.Equal(t, 200+n-2, c.query(t, `SELECT n FROM tally`), "%s", log)
 			require.Equal(t, n-2, c.query(t, `SELECT count(*) FROM outbox_messages`))
@@ -262,9 +271,11 @@ func TestA26_StricterNestedLevelInADeadHookIsLogged(t *testing.T) {
 	r.AddConsumerHandler("count", "orders", router.Configure(broker, router.SubscriberConfig{EnableInbox: router.On}), func(*message.Message) error {
 		return middleware.Permanent(errors.New("planned"))
 	})
-	running(t, r)
+	testutil.Run(t, r)
 
 	require.NoError(t, broker.Publish("orders", message.NewMessage(fixture.ID(0), nil)))
-	require.Eventually(t, func() bool { return c.query(t, `SELECT n FROM tally`) == 1 }, fixture.Timeout, 10*time.Millisecond, "%s", log)
+	testutil.EventuallyEqual(t, "the handler's effect", 1, func() int {
+		return c.query(t, `SELECT n FROM tally`)
+	}, testutil.Showing(log.String))
 	require.Equal(t, 1, log.Count("error", "isolation_level_ignored"), "%s", log)
 }

@@ -3,6 +3,7 @@ package inbox_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -64,11 +65,16 @@ func (s *joinedSite) publish(t *testing.T, n int) {
 // awaitOffset waits until the subscriber has committed offset n.
 func (s *joinedSite) awaitOffset(t *testing.T, n int) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the subscriber's offset", func() error {
 		var acked int
-		err := s.db.Get(&acked, `SELECT coalesce(max(offset_acked), 0) FROM watermill_offsets_orders`)
-		return err == nil && acked == n
-	}, 4*fixture.Timeout, 25*time.Millisecond, "%s", s.log)
+		if err := s.db.Get(&acked, `SELECT coalesce(max(offset_acked), 0) FROM watermill_offsets_orders`); err != nil {
+			return err
+		}
+		if acked != n {
+			return fmt.Errorf("got %d, want %d", acked, n)
+		}
+		return nil
+	}, testutil.Within(4*fixture.Timeout), testutil.Showing(s.log.String))
 }
 
 // run runs a router until the test ends. It passes add a subscriber whose transaction handlers join.
@@ -84,7 +90,7 @@ func (s *joinedSite) run(t *testing.T, cfg router.Config, add func(r *router.Rou
 	require.NoError(t, err)
 
 	add(r, router.Configure(s.subscriber(t), router.SubscriberConfig{Joiner: wmsqluow.Joiner, EnableAccepted: router.Off}))
-	running(t, r)
+	testutil.Run(t, r)
 }
 
 // handler returns a handler that records its effect. On the first attempt at message 1, it then calls trouble.
@@ -111,21 +117,6 @@ func (s *joinedSite) handlerOn(transaction func(*message.Message) (*sql.Tx, erro
 	}
 }
 
-// running runs a router, Watermill's or ours, until the test ends.
-func running(t *testing.T, r interface {
-	Run(ctx context.Context) error
-	Running() chan struct{}
-	Close() error
-}) {
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
-	t.Cleanup(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-stopped)
-	})
-}
-
 // runPlain runs a handler on a plain Watermill router. The handler uses the subscriber's transaction
 // without a unit of work.
 func (s *joinedSite) runPlain(t *testing.T, trouble func(context.Context, *sql.Tx) error) {
@@ -135,5 +126,5 @@ func (s *joinedSite) runPlain(t *testing.T, trouble func(context.Context, *sql.T
 		tx, _ := wmsql.TxFromContext(msg.Context())
 		return tx, nil
 	}, trouble))
-	running(t, r)
+	testutil.Run(t, r)
 }

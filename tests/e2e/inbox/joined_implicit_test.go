@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -84,7 +85,9 @@ func TestA16_StoredMessageWithoutJoinerNamesTheFix(t *testing.T) {
 	t.Parallel()
 	s := newJoinedSite(t, time.Minute)
 	s.runStored(t, router.SubscriberConfig{})
-	require.Eventually(t, func() bool { return s.log.Has("error", "stored_message_needs_joiner") }, fixture.Timeout, 10*time.Millisecond, "%s", s.log)
+	testutil.Eventually(t, "the event stored_message_needs_joiner", func() bool {
+		return s.log.Has("error", "stored_message_needs_joiner")
+	}, testutil.Showing(s.log.String))
 }
 
 // runStored runs a handler for one message that comes from the inbox table.

@@ -3,15 +3,18 @@ package inbox_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -63,7 +66,7 @@ func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 
 	s.awaitOffset(t, 3)
 	fixture.RequireOnce(t, s.db, "joined", 3)
-	require.Eventually(t, func() bool { return out.Count() >= 3 }, fixture.Timeout, 5*time.Millisecond)
+	testutil.EventuallyNoError(t, "the published messages", func() error { return fixture.AtLeast(out.Count(), 3) })
 	require.ElementsMatch(t, []string{"done-" + fixture.ID(0), "done-" + fixture.ID(1), "done-" + fixture.ID(2)}, out.IDs())
 }
 
@@ -124,7 +127,12 @@ func TestA20_A16_JoinedHandlersCommitAtTheClose(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			handle := s.handler(func(context.Context, *sql.Tx) error {
 				end(r, cancel)
-				require.Eventually(t, func() bool { return s.log.Has("info", "Closing router") }, fixture.Timeout, time.Millisecond)
+				assert.NoError(t, testutil.Poll("the start of the shutdown", func() error {
+					if !s.log.Has("info", "Closing router") {
+						return fmt.Errorf("the log has only:\n%s", s.log)
+					}
+					return nil
+				}))
 				return nil
 			})
 

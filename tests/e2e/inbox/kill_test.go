@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -82,5 +81,7 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 	t.Logf("%d messages; killed before COMMIT %d, during %d, after %d", next,
 		proxy.killed[before].Load(), proxy.killed[during].Load(), proxy.killed[after].Load())
 	fixture.RequireOnce(t, direct, "racer", next)
-	require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond) // pgx closes broken connections asynchronously
+
+	// pgx closes broken connections asynchronously.
+	testutil.EventuallyEqual(t, "the release of every connection", 0, db.InUse)
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -98,7 +99,7 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 func endLease(t *testing.T, db *sqlx.DB) {
 	t.Helper()
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the end of the open transactions", func() error {
 		// Filter in a materialized CTE. In a single WHERE clause, pg_terminate_backend could run before the database
 		// filter and kill other tests' transactions.
 		var open int
@@ -106,8 +107,14 @@ func endLease(t *testing.T, db *sqlx.DB) {
 				SELECT pid, state FROM pg_stat_activity
 				WHERE datname = current_database() AND pid <> pg_backend_pid() AND xact_start IS NOT NULL AND backend_type = 'client backend')
 			SELECT count(*) FROM transactions WHERE CASE state WHEN 'idle in transaction' THEN pg_terminate_backend(pid) ELSE true END`)
-		return err == nil && open == 0
-	}, fixture.Timeout, 10*time.Millisecond)
+		if err != nil {
+			return err
+		}
+		if open != 0 {
+			return fmt.Errorf("%d are open", open)
+		}
+		return nil
+	})
 
 	result, err := db.Exec(`UPDATE inbox_messages SET lease_until = clock_timestamp() - interval '1 second' WHERE state = 'l'`)
 	require.NoError(t, err)
@@ -229,7 +236,7 @@ func holderProcess(t *testing.T) {
 		return message.Messages{message.NewMessage(name+" returned", nil)}, nil
 	})
 
-	running(t, r)
+	testutil.Run(t, r)
 	require.NoError(t, broker.Publish("orders", fixture.Delivery(context.Background(), 0)))
 	<-over
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -78,13 +79,13 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 					}
 				})
 
-				running(t, r)
+				testutil.Run(t, r)
 			}
 
 			require.NoError(t, deliveries[0].Publish("orders", fixture.Delivery(context.Background(), 0)))
 			<-begun
 			require.NoError(t, deliveries[1].Publish("orders", fixture.Delivery(context.Background(), 0)))
-			require.Eventually(t, func() bool { return sent.Count() == 2 }, 4*fixture.Timeout, 10*time.Millisecond)
+			testutil.EventuallyEqual(t, "the published messages", 2, sent.Count, testutil.Within(4*fixture.Timeout))
 			require.ElementsMatch(t, []string{"published", "returned"}, sent.IDs())
 			require.EqualValues(t, 1, runs.Load())
 			require.Positive(t, inFlight.Load(), "the other process was put off")

@@ -38,9 +38,7 @@ func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 				return []*message.Message{msg}, fixture.Effect(msg, "first")
 			})
 			r.AddConsumerHandler("second", "middle", source, func(msg *message.Message) error { return fixture.Effect(msg, "second") })
-			stopped := make(chan error, 1)
-			go func() { stopped <- r.Run(t.Context()) }()
-			testutil.AwaitRunning(t, r, stopped)
+			stop := testutil.Run(t, r)
 
 			for i := range messages {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -49,8 +47,7 @@ func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 			}
 
 			fixture.AwaitEffects(t, db, "second", messages)
-			require.NoError(t, r.Close())
-			require.NoError(t, <-stopped)
+			stop()
 			fixture.RequireOnce(t, db, "first", messages)
 			fixture.RequireOnce(t, db, "second", messages)
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -290,9 +291,12 @@ func TestA18_C11_RouterReportsPurgeLag(t *testing.T) {
 	require.NoError(t, err)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- r.Run(ctx) }()
-	defer func() { cancel(); require.NoError(t, <-ended) }()
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
+	defer func() {
+		cancel()
+		require.NoError(t, running.Wait())
+	}()
 
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		var all metricdata.ResourceMetrics

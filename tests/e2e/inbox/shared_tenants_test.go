@@ -39,9 +39,7 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 		return []*message.Message{message.NewMessage("of "+msg.UUID, []byte("{}"))}, err
 	})
 
-	ran := make(chan error, 1)
-	go func() { ran <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, ran)
+	stop := testutil.Run(t, r)
 
 	want := map[string][]string{}
 	var sent []*message.Message
@@ -63,8 +61,7 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 	}
 
 	close(in)
-	require.NoError(t, r.Close())
-	require.NoError(t, <-ran)
+	stop()
 
 	for tenant, ids := range want {
 		var got []string

@@ -2,6 +2,7 @@ package inbox_test
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -55,10 +57,17 @@ func TestH6_StatementsWithoutABacklog(t *testing.T) {
 					n++
 					send(n)
 
-					require.Eventually(t, func() (finished bool) {
-						err := db.Get(&finished, `SELECT (SELECT count(finished_at) FROM outbox_messages) + (SELECT count(finished_at) FROM inbox_stored) = $1`, n)
-						return err == nil && finished && pool.InUse() == 0
-					}, fixture.Timeout, 5*time.Millisecond)
+					testutil.EventuallyNoError(t, "the finished message and an idle pool", func() error {
+						const query = `SELECT (SELECT count(finished_at) FROM outbox_messages) + (SELECT count(finished_at) FROM inbox_stored)`
+						var finished int
+						if err := db.Get(&finished, query); err != nil {
+							return err
+						}
+						if inUse := pool.InUse(); finished != n || inUse != 0 {
+							return fmt.Errorf("%d of %d messages are finished, and %d connections are in use", finished, n, inUse)
+						}
+						return nil
+					}, testutil.Every(5*time.Millisecond))
 
 					counts = append(counts, wire.asked.Load()-before)
 				}
@@ -91,9 +100,9 @@ func startAccepting(t *testing.T, pool fixture.Pool) (send func(n int)) {
 	require.NoError(t, err)
 
 	r.AddConsumerHandler("billing", "billing", sub, func(msg *message.Message) error { return pool.Effect(msg.Context(), "billing", msg.UUID) })
-	done := make(chan error, 1)
-	go func() { done <- r.Run(t.Context()) }()
-	t.Cleanup(func() { require.NoError(t, <-done) })
+	running, err := testutil.Start(t.Context(), r)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, running.Wait()) })
 
 	return func(n int) {
 		_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: fixture.Entry("", n)})

@@ -1,7 +1,6 @@
 package inbox_test
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -90,7 +89,9 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 	require.Zero(t, fixture.Effects(t, db, "payments"), "it was killed before anything was handled")
 
 	stop := handleAccepted(t, db, dialect.SQLite, "payments", nil)
-	require.Eventually(t, func() bool { return fixture.Effects(t, db, "payments") > 0 }, fixture.Timeout, time.Millisecond)
+	testutil.EventuallyNoError(t, "the webhook's effect", func() error {
+		return fixture.AtLeast(fixture.Effects(t, db, "payments"), 1)
+	})
 
 	stop()
 	require.Equal(t, 1, fixture.Effects(t, db, "payments"))
@@ -130,12 +131,5 @@ func handleAccepted(t *testing.T, db *sqlx.DB, d dialect.Dialect, consumer strin
 	require.NoError(t, err)
 
 	r.AddConsumerHandler(consumer, "events", subscriber, func(msg *message.Message) error { return fixture.Effect(msg, consumer) })
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, ended)
-
-	return sync.OnceFunc(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-ended)
-	})
+	return testutil.Run(t, r)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -95,7 +96,7 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 
 		_, err := store.AppendOwn(t.Context(), batch...)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return broker.Count() == published+n }, fixture.Timeout, time.Millisecond, "forwarding stands still")
+		testutil.EventuallyEqual(t, "the forwarded messages", published+n, broker.Count, testutil.Every(time.Millisecond))
 	}
 
 	for range n / 1000 {

@@ -57,7 +57,9 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 
 			for n := range perKey { // the second half is enqueued after the forwarder detects the outage
 				if n == perKey/2 {
-					require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") > 0 }, fixture.Timeout, time.Millisecond)
+					testutil.EventuallyNoError(t, "the event outbox_broker_unavailable", func() error {
+						return fixture.AtLeast(log.Count("error", "event=outbox_broker_unavailable"), 1)
+					}, testutil.Every(time.Millisecond))
 				}
 
 				var batch []outboxstore.Envelope
@@ -72,7 +74,9 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			begun := log.Count("error", "event=outbox_broker_unavailable")
 			before := source.calls.Load()
 			tries := attempts.Load()
-			require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") >= begun+pauses }, time.Duration(fixture.Size(3, 20))*fixture.Timeout, time.Millisecond)
+			testutil.EventuallyNoError(t, "the forwarder's retries", func() error {
+				return fixture.AtLeast(log.Count("error", "event=outbox_broker_unavailable"), begun+pauses)
+			}, testutil.Within(time.Duration(fixture.Size(3, 20))*fixture.Timeout), testutil.Every(time.Millisecond))
 
 			// Each probe makes three store calls: a claim that finds rows, an empty claim and a status update. Lease
 			// renewals add one call every 15 s.
@@ -184,25 +188,25 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 
 			// Keep adding messages, because an unclassified error counts as a rejection only if other messages succeed.
 			more := 0
-			require.Eventually(t, func() bool {
+			testutil.EventuallyNoError(t, "two dead rows", func() error {
 				stats, err := store.Stats(t.Context())
 				require.NoError(t, err)
 
 				if stats.Dead == 2 {
-					return true
+					return nil
 				}
 
 				_, err = store.AppendOwn(t.Context(), fixture.Entry("more", more))
 				require.NoError(t, err)
 				more++
-				return false
-			}, 4*fixture.Timeout, 50*time.Millisecond)
+				return fmt.Errorf("the outbox has %+v", stats)
+			}, testutil.Within(4*fixture.Timeout), testutil.Every(50*time.Millisecond))
 
-			require.Eventually(t, func() bool {
+			testutil.EventuallyEqual(t, "an outbox without pending or leased rows", 0, func() int64 {
 				stats, err := store.Stats(t.Context())
 				require.NoError(t, err)
-				return stats.Pending+stats.Leased == 0
-			}, 4*fixture.Timeout, 50*time.Millisecond)
+				return stats.Pending + stats.Leased
+			}, testutil.Within(4*fixture.Timeout), testutil.Every(50*time.Millisecond))
 
 			rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Dead})
 			require.NoError(t, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -73,12 +74,14 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 						require.NoError(t, err)
 
 						insertForeign(t, db, d.Dialect, foreign, column, value, key)
-						require.Eventually(t, published(before.Message.UUID), fixture.Timeout, time.Millisecond, "%s = %s blocks an earlier message", column, value)
+						what := fmt.Sprintf("the message before a row with %s = %s", column, value)
+						testutil.Eventually(t, what, published(before.Message.UUID))
 
 						for _, ours := range []outboxstore.Envelope{fixture.Entry("", n), fixture.Entry("key", n), fixture.Entry("key "+foreign, 1_000_000+n)} {
 							_, err := store.AppendOwn(t.Context(), ours)
 							require.NoError(t, err)
-							require.Eventually(t, published(ours.Message.UUID), fixture.Timeout, time.Millisecond, "%s = %s holds up others", column, value)
+							what := fmt.Sprintf("another message despite a row with %s = %s", column, value)
+							testutil.Eventually(t, what, published(ours.Message.UUID))
 						}
 
 						rows, err := store.List(t.Context(), outboxstore.Filter{})
@@ -89,11 +92,15 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 						require.NoError(t, err, "%s = %s", column, value)
 
 						if column != never {
-							require.Eventually(t, func() bool {
+							what := fmt.Sprintf("a row with %s = %s and key %s to be published or dead", column, value, key)
+							testutil.EventuallyNoError(t, what, func() error {
 								var state string
 								require.NoError(t, db.Get(&state, `SELECT state FROM outbox_messages WHERE message_id = '`+foreign+`'`))
-								return state == "forwarded" || state == "dead"
-							}, fixture.Timeout, time.Millisecond, "%s = %s, key %s is neither published nor dead", column, value, key)
+								if state != "forwarded" && state != "dead" {
+									return fmt.Errorf("its state is %s", state)
+								}
+								return nil
+							})
 						}
 					}
 				}

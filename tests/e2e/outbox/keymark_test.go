@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -142,24 +144,25 @@ func (q *keyedQueue) search() []string {
 	statements, err := dialect.Postgres.Load("outbox.sql")
 	require.NoError(q.t, err)
 
-	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+	var ids []string
+	testutil.Eventually(q.t, "a claim that searches for ordering keys", func() bool {
 		q.queries = nil
-		if ids := q.pass(); q.filter.SelectsAll() || slices.Contains(q.queries, statements["claimable_keys_marked_indexed"]) {
-			return ids
-		}
-		require.True(q.t, time.Now().Before(end), "no claim searches for ordering keys")
-	}
+		ids = q.pass()
+		return q.filter.SelectsAll() || slices.Contains(q.queries, statements["claimable_keys_marked_indexed"])
+	}, testutil.Every(20*time.Millisecond), testutil.Showing(func() string { return strings.Join(q.queries, "\n") }))
+	return ids
 }
 
 // await claims until it has n rows.
 func (q *keyedQueue) await(n int) (ids []string) {
-	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+	testutil.EventuallyNoError(q.t, "the claimed rows", func() error {
 		ids = append(ids, q.pass()...)
-		if len(ids) >= n {
-			return ids
+		if len(ids) < n {
+			return fmt.Errorf("claimed only %v, want %d rows", ids, n)
 		}
-		require.True(q.t, time.Now().Before(end), "claimed only %v", ids)
-	}
+		return nil
+	}, testutil.Every(20*time.Millisecond))
+	return ids
 }
 
 // advance finishes n rows, and makes the store start its searches after them.

@@ -18,6 +18,7 @@ import (
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
@@ -64,10 +65,14 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 		second := time.Now().Add(time.Second)
 		fifth := broker.distinct() + all/5
 		victim := processes[n%2]
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "the moment to kill "+victim.owner, func() error {
 			seen := broker.distinct()
-			return seen == all || (broker.links(victim.owner) > 0 && (seen >= fifth || time.Now().After(second)))
-		}, 4*fixture.Timeout, time.Millisecond)
+			links := broker.links(victim.owner)
+			if seen == all || (links > 0 && (seen >= fifth || time.Now().After(second))) {
+				return nil
+			}
+			return fmt.Errorf("it has %d connections to the broker, which has %d of %d messages", links, seen, all)
+		}, testutil.Within(4*fixture.Timeout), testutil.Every(time.Millisecond))
 
 		victim.kill(t)
 		inFlight[victim.owner] = takeRowsOf(t, db, broker, victim.owner)
@@ -105,11 +110,16 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 func takeRowsOf(t *testing.T, db *sqlx.DB, broker *tcpBroker, owner string) map[string]bool {
 	t.Helper()
 
-	require.Eventually(t, func() bool {
-		var n int
-		err := db.Get(&n, `SELECT count(*) FROM pg_stat_activity WHERE application_name = $1`, owner)
-		return err == nil && n == 0 && broker.links(owner) == 0
-	}, fixture.Timeout, time.Millisecond)
+	testutil.EventuallyNoError(t, "the end of the connections of "+owner, func() error {
+		var sessions int
+		if err := db.Get(&sessions, `SELECT count(*) FROM pg_stat_activity WHERE application_name = $1`, owner); err != nil {
+			return err
+		}
+		if links := broker.links(owner); sessions != 0 || links != 0 {
+			return fmt.Errorf("it has %d to the database and %d to the broker", sessions, links)
+		}
+		return nil
+	}, testutil.Every(time.Millisecond))
 
 	var ids []string
 	require.NoError(t, db.Select(&ids, `UPDATE outbox_messages SET lease_until = now() WHERE lease_owner = $1 RETURNING message_id`, owner))

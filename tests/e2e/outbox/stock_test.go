@@ -24,7 +24,6 @@ import (
 func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	db := fixture.NewForWatermillSQL(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	stopped := make(chan error, 2)
 
 	// Set up Watermill's forwarder as its documentation describes.
 	source, err := wmsql.NewSubscriber(db.DB, wmsql.SubscriberConfig{
@@ -36,14 +35,15 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	stock := make(fake.Sink, 10)
 	theirs, err := forwarder.NewForwarder(source, stock, nil, forwarder.Config{ForwarderTopic: "outbox"})
 	require.NoError(t, err)
-	go func() { stopped <- theirs.Run(ctx) }()
-	testutil.AwaitRunning(t, theirs, stopped)
+	running, err := testutil.Start(ctx, theirs)
+	require.NoError(t, err)
 
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.New(work)
 	forwarded := make(fake.Sink, 10)
 	ours, err := outboxstore.NewForwarder(outbox, forwarded, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
+	stopped := make(chan error, 1)
 	go func() { stopped <- ours.Run(ctx) }()
 
 	stage := func(id string) {
@@ -57,15 +57,7 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 			return outbox.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, nil))
 		}))
 	}
-	next := func(from fake.Sink) string {
-		select {
-		case msg := <-from:
-			return msg.UUID
-		case <-time.After(fixture.Timeout):
-			t.Fatal("nothing was forwarded")
-			return ""
-		}
-	}
+	next := func(from fake.Sink) string { return testutil.Receive(t, "a forwarded message", from).UUID }
 	stage("before")
 	require.Equal(t, "before", next(stock))
 	require.Equal(t, "before", next(forwarded))
@@ -82,7 +74,6 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 
 	cancel()
 	require.NoError(t, theirs.Close()) // also closes source
-	for range 2 {
-		require.NoError(t, <-stopped)
-	}
+	require.NoError(t, running.Wait())
+	require.NoError(t, <-stopped)
 }

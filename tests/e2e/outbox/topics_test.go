@@ -94,7 +94,9 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 
 			start := time.Now()
 			stop := fixture.StartForwarder(t, store, broker, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("topic")})
-			require.Eventually(t, func() bool { return broker.Count() >= 2*len(keys)+len(backdated) }, 4*fixture.Timeout, 10*time.Millisecond)
+			testutil.EventuallyNoError(t, "the forwarded messages", func() error {
+				return fixture.AtLeast(broker.Count(), 2*len(keys)+len(backdated))
+			}, testutil.Within(4*fixture.Timeout))
 
 			t.Logf("%d rows of another process took %v", broker.Count(), time.Since(start))
 			stop()

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -103,8 +104,8 @@ func TestDebounceRecipeHandlesTheNewestCommittedChange(t *testing.T) {
 
 	older := c.send(0, rows[1])
 	newer := c.send(1, rows[2])
-	awaitValue(t, older)
-	awaitValue(t, newer)
+	testutil.Receive(t, "the ack of the older message", older)
+	testutil.Receive(t, "the ack of the newer message", newer)
 	require.Equal(t, []string{"aaa"}, c.indexed())
 
 	require.NoError(t, c.change(`DELETE FROM products`))
@@ -129,11 +130,11 @@ func TestDebounceRecipeHandlesAChangeDuringARunAfterward(t *testing.T) {
 
 	require.NoError(t, c.change(`UPDATE products SET name = 'old'`))
 	c.send(0, c.outbox("reindex_due")[0])
-	awaitValue(t, running)
+	testutil.Receive(t, "the handler's start", running)
 	changed := inBackground(func() error { return c.change(`UPDATE products SET name = 'new'`) })
 	c.awaitLockWait()
 	release()
-	require.NoError(t, awaitValue(t, changed))
+	require.NoError(t, testutil.Receive(t, "the change of the product", changed))
 
 	c.deliver(c.outbox("reindex_due")[1])
 	require.Equal(t, []string{"old", "new"}, c.indexed())
@@ -155,7 +156,7 @@ func TestDebounceRecipeCannotUseAnIdempotencyKey(t *testing.T) {
 	change("first")
 	change("while-waiting")
 	stop := fixture.StartForwarder(t, outbox, broker, outboxstore.ForwarderConfig{})
-	require.Equal(t, "first", string(awaitValue(t, broker).Payload))
+	require.Equal(t, "first", string(testutil.Receive(t, "the forwarded message", broker).Payload))
 
 	stop()
 	change("after-publishing")

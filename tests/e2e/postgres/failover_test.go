@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
@@ -225,7 +226,9 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 
 		for _, service := range names { // wait for each service to reconnect to the old primary
 			before := service.reached.Load()
-			require.Eventually(t, func() bool { return service.reached.Load() > before }, fixture.Timeout, time.Millisecond)
+			testutil.EventuallyNoError(t, "another call of the service", func() error {
+				return fixture.AtLeast(service.reached.Load(), before+1)
+			}, testutil.Every(time.Millisecond))
 		}
 
 		for _, service := range names {
@@ -246,7 +249,9 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 		fixture.RequireOnce(t, db, way.Name, messages)
 	}
 
-	require.Eventually(t, func() bool { return distinct(broker.IDs()) == len(ways)*messages }, fixture.Timeout, 10*time.Millisecond, "lost=1: outbox rows are not published")
+	testutil.EventuallyEqual(t, "the published outbox rows", len(ways)*messages, func() int {
+		return distinct(broker.IDs())
+	}, testutil.Showing(func() string { return "lost=1" }))
 }
 
 func distinct(ids []string) int {

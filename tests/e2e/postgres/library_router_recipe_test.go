@@ -3,9 +3,9 @@ package postgres_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	inboxmiddleware "github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -71,11 +72,18 @@ func TestLibraryRecipeRunsBothRouters(t *testing.T) {
 	ended := inBackground(func() error { return runBoth(ctx, r, plain.Run) })
 	remaining.Send(fixture.ID(0), fixture.ID(0))
 	moved.Send(fixture.ID(0), fixture.ID(0))
-	require.Equal(t, "billed", awaitValue(t, broker).UUID)
-	require.Eventually(t, func() bool { return remainingRuns.Load() == 2 && moved.Acks() == 2 }, time.Minute, 5*time.Millisecond)
+	require.Equal(t, "billed", testutil.Receive(t, "the published message", broker).UUID)
+	testutil.EventuallyNoError(t, "both deliveries on each router", func() error {
+		runs := remainingRuns.Load()
+		acks := moved.Acks()
+		if runs != 2 || acks != 2 {
+			return fmt.Errorf("the remaining handler has run %d times, and the moved one has acked %d times", runs, acks)
+		}
+		return nil
+	})
 
 	cancel()
-	require.NoError(t, awaitValue(t, ended))
+	require.NoError(t, testutil.Receive(t, "the end of both routers", ended))
 	require.True(t, plain.IsClosed())
 	require.True(t, r.IsClosed())
 
@@ -93,7 +101,7 @@ func TestLibraryRecipeStopsWhenEitherRouterFails(t *testing.T) {
 	require.ErrorContains(t, newRouter().Router.Run(t.Context()), "call Run on the router that router.New returned")
 
 	r := newRouter()
-	err := awaitValue(t, inBackground(func() error {
+	err := testutil.Receive(t, "the end of both routers", inBackground(func() error {
 		return runBoth(t.Context(), r, func(context.Context) error { <-r.Running(); return errLibrary })
 	}))
 	require.ErrorIs(t, err, errLibrary)
@@ -102,7 +110,7 @@ func TestLibraryRecipeStopsWhenEitherRouterFails(t *testing.T) {
 	db.MustExec(`DROP TABLE inbox_messages`)
 	r = newRouter()
 	plain := libraryRouter(t, fake.NewQueue(1, 1), func(*message.Message) error { return nil })
-	err = awaitValue(t, inBackground(func() error {
+	err = testutil.Receive(t, "the end of both routers", inBackground(func() error {
 		return runBoth(t.Context(), r, func(ctx context.Context) error { return errors.Join(plain.Run(ctx), errLibrary) })
 	}))
 	require.ErrorContains(t, err, "inbox_messages")
@@ -124,8 +132,9 @@ func TestLibraryRecipeCannotAddTheChainAfterInstantAck(t *testing.T) {
 	})
 
 	plain.AddMiddleware(chain...)
-	ended := inBackground(func() error { return plain.Run(t.Context()) })
-	t.Cleanup(func() { require.NoError(t, <-ended) })
+	running, err := testutil.Start(t.Context(), plain)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, running.Wait()) })
 
-	require.False(t, awaitValue(t, canNack), "the message was acked before its handler ran")
+	require.False(t, testutil.Receive(t, "the result of Nack", canNack), "the message was acked before its handler ran")
 }

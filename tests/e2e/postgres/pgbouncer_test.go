@@ -70,9 +70,7 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 				})
 			}
 
-			stopped := make(chan error, 1)
-			go func() { stopped <- r.Run(t.Context()) }()
-			testutil.AwaitRunning(t, r, stopped)
+			stop := testutil.Run(t, r)
 
 			var producers sync.WaitGroup
 			for p := range 4 {
@@ -91,14 +89,13 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 			}
 
 			requireShared(t, direct)
-			require.NoError(t, r.Close())
-			require.NoError(t, <-stopped)
+			stop()
 
 			for _, name := range append(consumers, "first") {
 				fixture.RequireOnce(t, direct, name, messages)
 			}
 
-			require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond, "a connection leaked")
+			testutil.EventuallyEqual(t, "an idle pool (otherwise a connection leaked)", 0, db.InUse)
 		})
 	}
 }
@@ -142,7 +139,7 @@ func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 			requireShared(t, direct)
 
 			fixture.RequireOnce(t, direct, "racer", messages)
-			require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond, "a connection leaked")
+			testutil.EventuallyEqual(t, "an idle pool (otherwise a connection leaked)", 0, db.InUse)
 		})
 	}
 }

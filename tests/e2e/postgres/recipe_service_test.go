@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -45,10 +46,9 @@ func newRecipeService(t *testing.T, schema string, add func(*recipeService, *rou
 
 		s.replicas[i] = make(fake.Subscriber, 100)
 		add(s, r, s.replicas[i])
-		ended := inBackground(func() error { return r.Run(t.Context()) })
-		t.Cleanup(func() { require.NoError(t, <-ended) })
-
-		awaitValue(t, r.Running())
+		running, err := testutil.Start(t.Context(), r)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, running.Wait()) })
 	}
 
 	return s
@@ -92,30 +92,24 @@ func (s *recipeService) deliver(rows ...outboxRow) {
 	for _, row := range rows {
 		first := s.send(0, row)
 		second := s.send(1, row)
-		awaitValue(s.t, first)
-		awaitValue(s.t, second)
+		testutil.Receive(s.t, "the first replica's ack", first)
+		testutil.Receive(s.t, "the second replica's ack", second)
 	}
 }
 
 func (s *recipeService) awaitLockWait() {
-	require.Eventually(s.t, func() (waits bool) {
-		err := s.pool.Get(&waits, `SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`)
-		return err == nil && waits
-	}, time.Minute, 5*time.Millisecond)
+	const query = `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
+	testutil.EventuallyNoError(s.t, "a session that waits for a lock", func() error {
+		var waiting int
+		if err := s.pool.Get(&waiting, query); err != nil {
+			return err
+		}
+		return fixture.AtLeast(waiting, 1)
+	})
 }
 
 func inBackground(run func() error) <-chan error {
 	ended := make(chan error, 1)
 	go func() { ended <- run() }()
 	return ended
-}
-
-func awaitValue[T any](t *testing.T, values <-chan T) (value T) {
-	t.Helper()
-	select {
-	case value = <-values:
-	case <-time.After(time.Minute):
-		t.Fatal("timed out")
-	}
-	return value
 }

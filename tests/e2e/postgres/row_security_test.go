@@ -67,15 +67,7 @@ func strictRouter(t *testing.T, work *uow.UnitOfWork, publisher message.Publishe
 	}, logger)
 	require.NoError(t, err)
 
-	return r, func() {
-		ended := make(chan error, 1)
-		go func() { ended <- r.Run(context.Background()) }()
-		testutil.AwaitRunning(t, r, ended)
-		t.Cleanup(func() {
-			require.NoError(t, r.Close())
-			require.NoError(t, <-ended)
-		})
-	}
+	return r, func() { testutil.Run(t, r) }
 }
 
 func TestA14_RowSecurityIsFoundOnEveryTable(t *testing.T) {
@@ -163,7 +155,9 @@ func TestA27_RowSecurityOnlyWarnsAtStartup(t *testing.T) {
 
 	standalone := watermill.NewCaptureLogger()
 	stop := fixture.StartForwarder(t, outboxstore.New(work), &fake.Publisher{}, outboxstore.ForwarderConfig{Logger: standalone})
-	require.Eventually(t, func() bool { return len(rowSecurityLines(standalone)) > 0 }, time.Minute, 5*time.Millisecond)
+	testutil.EventuallyNoError(t, "the forwarder's event row_security_active", func() error {
+		return fixture.AtLeast(len(rowSecurityLines(standalone)), 1)
+	})
 	stop()
 
 	logger := watermill.NewCaptureLogger()

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
@@ -105,13 +104,12 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 					require.NoError(t, err)
 				}
 
-				stopped := make(chan error, 1)
-				go func() { stopped <- r.Run(t.Context()) }()
-				testutil.AwaitRunning(t, r, stopped)
-				require.Eventually(t, func() bool { return distinct(broker.IDs()) == 4*2*3 }, fixture.Timeout, time.Millisecond, "lost=1: staged where no forwarder looks")
+				stop := testutil.Run(t, r)
+				testutil.EventuallyEqual(t, "the published messages", 4*2*3, func() int {
+					return distinct(broker.IDs())
+				}, testutil.Showing(func() string { return "lost=1: inserted into a table that no forwarder polls" }))
 
-				require.NoError(t, r.Close())
-				require.NoError(t, <-stopped)
+				stop()
 
 				for _, consumer := range []string{"plain", "batch", "accepted"} {
 					seen, err := in.Seen(t.Context(), inbox.Key{Consumer: consumer, MessageID: fixture.ID(0)})

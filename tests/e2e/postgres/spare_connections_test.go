@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -45,12 +46,10 @@ func TestA24_BacklogOnEveryPostgresDriver(t *testing.T) {
 				})
 			}
 
-			stopped := make(chan error, 1)
-			go func() { stopped <- r.Run(t.Context()) }()
+			stop := testutil.Run(t, r)
 			fixture.AwaitEffects(t, db, "separate", messages)
 			fixture.AwaitEffects(t, db, "shared", messages)
-			require.NoError(t, r.Close())
-			require.NoError(t, <-stopped)
+			stop()
 		})
 	}
 }

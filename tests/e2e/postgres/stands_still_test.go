@@ -81,7 +81,9 @@ func TestA19_FullDiskIsNobodysFault(t *testing.T) {
 		handled <- err
 	}()
 
-	require.Eventually(t, func() bool { return tries.Load() > 5 }, fixture.Timeout, time.Millisecond, "the delivery was given up")
+	testutil.EventuallyNoError(t, "the retries of the delivery", func() error {
+		return fixture.AtLeast(tries.Load(), 6)
+	}, testutil.Every(time.Millisecond))
 	_, err = db.Exec(`DROP TRIGGER full_disk ON effects`)
 	require.NoError(t, err)
 	require.NoError(t, <-handled)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -113,7 +114,7 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 		})
 
 	start()
-	require.Eventually(t, func() bool { return broker.Count() == 12 }, time.Minute, 5*time.Millisecond)
+	testutil.EventuallyEqual(t, "the published messages", 12, broker.Count)
 
 	for _, event := range broker.Messages() {
 		var tenant string

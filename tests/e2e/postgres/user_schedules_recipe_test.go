@@ -13,6 +13,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -143,7 +144,7 @@ func TestScheduleRecipeFollowsEditsAndDeletions(t *testing.T) {
 	s.awaitLockWait()
 	require.NoError(t, tx.Commit())
 
-	awaitValue(t, acked)
+	testutil.Receive(t, "the ack", acked)
 	require.Empty(t, s.outbox("reports_due"))
 
 	fixture.RequireRows(t, s.pool, "schedules", 0)
@@ -186,7 +187,9 @@ func TestScheduleRecipeFiresOnceAfterDowntimeDespiteFailures(t *testing.T) {
 	})
 
 	fixture.StartForwarder(t, outboxstore.New(s.work), broker, outboxstore.ForwarderConfig{})
-	require.Eventually(t, func() bool { return reports.Load() >= users }, time.Minute, 5*time.Millisecond)
+	testutil.EventuallyNoError(t, "a report for each user", func() error {
+		return fixture.AtLeast(reports.Load(), users)
+	}, testutil.Every(5*time.Millisecond))
 	require.Len(t, s.outbox("reports_due"), users)
 
 	next := s.outbox("schedules_due")[users+1:]
