@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -41,7 +42,7 @@ func TestD5_CloseWhileConnecting(t *testing.T) {
 	accept()
 
 	cancel()
-	requireUnavailable(t, receive(t, published), rabbitmq.ErrConnection)
+	requireUnavailable(t, testutil.Receive(t, "the result of Publish", published, promptly), rabbitmq.ErrConnection)
 
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, nil)
 	require.NoError(t, err)
@@ -58,10 +59,10 @@ func TestD5_CloseWhileConnecting(t *testing.T) {
 	closed := make(chan error, 2)
 	go func() { closed <- p.Close() }()
 	go func() { closed <- s.Close() }()
-	require.NoError(t, receive(t, closed))
+	require.NoError(t, testutil.Receive(t, "the result of the first Close", closed, promptly))
 
-	require.NoError(t, receive(t, closed))
-	require.ErrorIs(t, receive(t, subscribed), rabbitmq.ErrConnection)
+	require.NoError(t, testutil.Receive(t, "the result of the second Close", closed, promptly))
+	require.ErrorIs(t, testutil.Receive(t, "the result of Subscribe", subscribed, promptly), rabbitmq.ErrConnection)
 	require.Less(t, time.Since(began), 25*time.Second, "a try to connect may take 30 s")
 }
 
@@ -77,7 +78,7 @@ func TestD5_CloseOnAFrozenBroker(t *testing.T) {
 	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
 	closed := make(chan error, 1)
 	go func() { closed <- p.Close() }()
-	require.NoError(t, receive(t, closed))
+	require.NoError(t, testutil.Receive(t, "the result of Close", closed, promptly))
 }
 
 // D5: Close respects its timeout with messages in flight in both directions. It does not rely on
@@ -88,11 +89,12 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 	for name, hurt := range map[string]func(t *testing.T, proxy *proxytest.Proxy, p *rabbitmq.Publisher){
 		"a broker that is short of memory": func(t *testing.T, _ *proxytest.Proxy, p *rabbitmq.Publisher) {
 			alarm(t, server)
-			require.Eventually(t, func() bool { // the broker reports the alarm only to connections that publish
+			testutil.EventuallyNoError(t, "a blocked connection", func() error {
+				// The broker reports the alarm only to connections that publish.
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
-				return errors.Is(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrBlocked)
-			}, wait, time.Millisecond)
+				return expectError(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrBlocked)
+			}, promptly)
 		},
 		"a broker that is frozen": func(t *testing.T, proxy *proxytest.Proxy, _ *rabbitmq.Publisher) {
 			proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
@@ -121,7 +123,7 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 				published(t, p, queue)
 			}
 
-			receive(t, in) // left unacked, as if its handler were still running
+			nextDelivery(t, in) // left unacked, as if its handler were still running
 			hurt(t, proxy, p)
 			lost := make(chan error, 1)
 			go func() { lost <- p.Publish(queue, message.NewMessage("m", nil)) }()
@@ -134,7 +136,7 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 				require.Less(t, took, 10*timeout, "it waits for an answer")
 			}
 
-			require.Error(t, receive(t, lost))
+			require.Error(t, testutil.Receive(t, "the result of Publish", lost, promptly))
 		})
 	}
 }
@@ -157,7 +159,7 @@ func TestD5_CloseWhileTheApplicationDials(t *testing.T) {
 	<-dialing
 
 	require.NoError(t, p.Close())
-	require.ErrorIs(t, receive(t, failed), rabbitmq.ErrConnection)
+	require.ErrorIs(t, testutil.Receive(t, "the result of Publish", failed, promptly), rabbitmq.ErrConnection)
 
 	close(end)
 }
@@ -175,16 +177,16 @@ func TestD5_CloseOnADeafBroker(t *testing.T) {
 			log := testlog.New()
 			p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: 2 * time.Second, AllowUnroutable: true}, log)
 			require.NoError(t, err)
-			require.Eventually(t, func() bool { return connected(p) == nil }, wait, time.Millisecond)
+			testutil.EventuallyNoError(t, "the publisher's connection", func() error { return connected(p) }, promptly)
 
 			deaf.Store(true)
 			published := make(chan error, 1)
 			closed := make(chan error, 1)
 			go func() { published <- p.Publish("elsewhere", message.NewMessage("m", nil)) }()
-			require.ErrorIs(t, receive(t, published), outboxstore.ErrUnavailable)
+			require.ErrorIs(t, testutil.Receive(t, "the result of Publish", published, promptly), outboxstore.ErrUnavailable)
 
 			go func() { closed <- p.Close() }()
-			require.NoError(t, receive(t, closed))
+			require.NoError(t, testutil.Receive(t, "the result of Close", closed, promptly))
 			require.True(t, log.Has("info", "has not answered in time", "waited=2s"), "%s", log)
 		})
 	}

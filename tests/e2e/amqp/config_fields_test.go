@@ -204,6 +204,6 @@ func TestUniqueQueueNames(t *testing.T) {
 	require.NoError(t, err)
 
 	published(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}), name)
-	receive(t, first).Ack()
-	receive(t, second).Ack()
+	nextDelivery(t, first).Ack()
+	nextDelivery(t, second).Ack()
 }

@@ -3,6 +3,7 @@ package amqp_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -49,7 +51,7 @@ func TestC6_CredentialsAreFetchedForEachConnection(t *testing.T) {
 	proxy.Cut()
 	proxy.Restore(t)
 	published(t, p, queue)
-	receive(t, in).Ack()
+	nextDelivery(t, in).Ack()
 	require.GreaterOrEqual(t, calls.Load(), int32(4))
 }
 
@@ -107,10 +109,13 @@ func TestC6_DeniedPublisherReconnectsOnlyWithNewCredentials(t *testing.T) {
 	require.ErrorIs(t, publish(), outboxstore.ErrBusy)
 	require.True(t, log.Has("info", "rabbitmq_access_denied"))
 
-	require.Eventually(t, func() bool { // the new credentials are denied too
+	testutil.EventuallyNoError(t, "the denial of the new credentials too", func() error {
 		err := publish()
-		return errors.Is(err, rabbitmq.ErrRefused) && !errors.Is(err, outboxstore.ErrBusy)
-	}, time.Minute, 10*time.Millisecond)
+		if errors.Is(err, outboxstore.ErrBusy) {
+			return err
+		}
+		return expectError(err, rabbitmq.ErrRefused)
+	})
 }
 
 func TestC6_DeniedSubscriberWaitsForNewCredentials(t *testing.T) {
@@ -140,12 +145,19 @@ func TestC6_DeniedSubscriberWaitsForNewCredentials(t *testing.T) {
 	denied.Store(true)
 	_, err = bare(t, url).QueueDelete(queue, false, false, false)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return denials.Load() > 3 }, time.Minute, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "the denied declarations", func() error {
+		if got := denials.Load(); got < 4 {
+			return fmt.Errorf("got %d, want at least 4", got)
+		}
+		return nil
+	})
 	require.True(t, log.Has("error", "rabbitmq_consume_failed"))
 	require.False(t, log.Has("info", "rabbitmq_access_denied"))
 
 	rotated.Store(true)
-	require.Eventually(t, func() bool { return log.Has("info", "rabbitmq_access_denied") }, time.Minute, 10*time.Millisecond)
+	testutil.Eventually(t, "the event rabbitmq_access_denied", func() bool {
+		return log.Has("info", "rabbitmq_access_denied")
+	}, testutil.Showing(log.String))
 }
 
 func TestC6_FailingCredentialsAreAnOutage(t *testing.T) {
@@ -189,8 +201,8 @@ func TestD5_CloseCancelsCredentials(t *testing.T) {
 	go func() { failed <- s.SubscribeInitialize("t") }()
 	<-called
 	require.NoError(t, s.Close())
-	require.ErrorIs(t, receive(t, canceled), context.Canceled)
-	require.ErrorIs(t, receive(t, failed), rabbitmq.ErrConnection)
+	require.ErrorIs(t, testutil.Receive(t, "the cancellation of Credentials", canceled, promptly), context.Canceled)
+	require.ErrorIs(t, testutil.Receive(t, "the result of SubscribeInitialize", failed, promptly), rabbitmq.ErrConnection)
 }
 
 func TestA14_CredentialsConflictWithSASL(t *testing.T) {

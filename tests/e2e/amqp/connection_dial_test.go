@@ -49,7 +49,7 @@ func TestC5_FailoverToTheNextNode(t *testing.T) {
 
 	first.Cut()
 	published(t, p, queue)
-	receive(t, in).Ack()
+	nextDelivery(t, in).Ack()
 	require.True(t, log.Has("info", "rabbitmq_connected", parseURL(t, secondURL).Redacted()), "%s", log)
 	require.Equal(t, 1, log.Count("info", "rabbitmq_node_skipped", parseURL(t, deadURL).Redacted()), "the round starts after the lost node: %s", log)
 	require.NotContains(t, log.String(), parseURL(t, direct).User.String())

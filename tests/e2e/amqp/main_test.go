@@ -3,6 +3,7 @@
 package amqp_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -21,6 +23,10 @@ import (
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 const wait = 30 * time.Second
+
+// promptly limits a wait, because the default timeouts of a dial, a confirmation or a shutdown could cause the event
+// anyway within a minute.
+var promptly = testutil.Within(wait)
 
 // queueConfig returns a watermill-amqp configuration that names each queue after its topic.
 func queueConfig(t testing.TB) wmamqp.Config {
@@ -67,24 +73,37 @@ func ready(t testing.TB, channel *amqp.Channel, name string) int {
 	return q.Messages
 }
 
-func receive[T any](t testing.TB, from <-chan T) T {
+// awaitReady waits until a queue has exactly n messages that are ready for delivery.
+func awaitReady(t testing.TB, channel *amqp.Channel, name string, n int) {
 	t.Helper()
+	testutil.EventuallyEqual(t, "the ready messages of "+name, n, func() int { return ready(t, channel, name) }, promptly)
+}
 
-	select {
-	case v, open := <-from:
-		require.True(t, open, "closed")
-		return v
-	case <-time.After(wait):
-		require.FailNow(t, "nothing came")
-		panic("unreachable")
+// nextDelivery returns the next message of a subscription.
+func nextDelivery(t testing.TB, in <-chan *message.Message) *message.Message {
+	t.Helper()
+	return testutil.Receive(t, "a delivery", in, promptly)
+}
+
+// expectError is for a wait until a call fails with want. It returns nil if err is that error, and describes err
+// otherwise.
+func expectError(err, want error) error {
+	if errors.Is(err, want) {
+		return nil
 	}
+	if err == nil {
+		return errors.New("the call succeeded")
+	}
+	return fmt.Errorf("the call failed with another error: %w", err)
 }
 
 // published retries Publish until the broker confirms a message, because a busy broker can exceed a
 // short ConfirmTimeout.
 func published(t testing.TB, p *rabbitmq.Publisher, to string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return p.Publish(to, message.NewMessage("m", nil)) == nil }, wait, time.Millisecond)
+	testutil.EventuallyNoError(t, "a confirmed message", func() error {
+		return p.Publish(to, message.NewMessage("m", nil))
+	}, promptly)
 }
 
 func messages(n int) (all []*message.Message) {

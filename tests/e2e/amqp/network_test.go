@@ -2,7 +2,6 @@ package amqp_test
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -40,7 +40,7 @@ func TestC6_ConnectionCut(t *testing.T) {
 			go func() { result <- p.Publish(queue, message.NewMessage("second", nil)) }()
 
 			if test.has > 0 {
-				require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
+				awaitReady(t, channel, queue, 2)
 			}
 
 			select {
@@ -50,13 +50,15 @@ func TestC6_ConnectionCut(t *testing.T) {
 			}
 
 			proxy.Cut()
-			requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
+			requireUnavailable(t, testutil.Receive(t, "the result of Publish", result, promptly), rabbitmq.ErrConnection)
 			requireUnavailable(t, p.Publish(queue, message.NewMessage("third", nil)), rabbitmq.ErrConnection)
 			require.Equal(t, 1+test.has, ready(t, channel, queue))
 
 			proxy.Heal()
 			proxy.Restore(t)
-			require.Eventually(t, func() bool { return p.Publish(queue, message.NewMessage("second", nil)) == nil }, wait, 10*time.Millisecond)
+			testutil.EventuallyNoError(t, "a confirmed message", func() error {
+				return p.Publish(queue, message.NewMessage("second", nil))
+			}, promptly)
 			require.Equal(t, 2+test.has, ready(t, channel, queue), "published again under the same id")
 		})
 	}
@@ -85,22 +87,22 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 
 	end := alarm(t, server)
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "a blocked connection", func() error {
 		// RabbitMQ reports that a connection is blocked only after its next publish.
 		err := p.Publish(queue, message.NewMessage("m", nil))
 		if err != nil {
 			require.ErrorIs(t, err, outboxstore.ErrUnavailable)
 		}
-		return errors.Is(err, rabbitmq.ErrBlocked)
-	}, wait, time.Millisecond)
+		return expectError(err, rabbitmq.ErrBlocked)
+	}, promptly)
 
 	require.ErrorIs(t, p.Ping(t.Context()), rabbitmq.ErrBlocked)
 	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
 	require.NoError(t, err)
-	receive(t, in).Ack()
+	nextDelivery(t, in).Ack()
 
 	end()
-	require.Eventually(t, func() bool { return p.Ping(t.Context()) == nil }, wait, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "the end of the alarm", func() error { return p.Ping(t.Context()) }, promptly)
 
 	published(t, p, queue)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -174,10 +175,10 @@ func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 	}
 
 	all.Wait()
-	requireRejected(t, receive(t, forged), rabbitmq.ErrRefused)
+	requireRejected(t, testutil.Receive(t, "the result of the forged message", forged, promptly), rabbitmq.ErrRefused)
 
 	for range cap(others) {
-		require.NoError(t, receive(t, others))
+		require.NoError(t, testutil.Receive(t, "the result of another message", others, promptly))
 	}
 }
 
@@ -231,24 +232,24 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 
 	stopped := make(chan error, 1)
 	go func() { stopped <- f.Run(ctx) }()
-	require.Eventually(t, func() bool { return ready(t, channel, other) == 5 }, wait, time.Millisecond)
+	awaitReady(t, channel, other, 5)
 
 	for range 6 { // each Get makes room for the next message
-		require.Eventually(t, func() bool {
+		testutil.Eventually(t, "the next message in the full queue", func() bool {
 			_, there, err := channel.Get(name, true)
 			require.NoError(t, err)
 			return there
-		}, wait, time.Millisecond)
+		}, promptly)
 	}
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "an empty outbox", outboxstore.Stats{}, func() outboxstore.Stats {
 		stats, err := out.Stats(t.Context())
 		require.NoError(t, err)
-		return stats == outboxstore.Stats{}
-	}, wait, time.Millisecond)
+		return stats
+	}, promptly)
 
 	cancel()
-	require.NoError(t, receive(t, stopped))
+	require.NoError(t, testutil.Receive(t, "the forwarder's end", stopped, promptly))
 	require.Equal(t, 1, log.Count("error", "event=outbox_topic_busy", name), "%s", log)
 }
 

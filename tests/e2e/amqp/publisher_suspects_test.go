@@ -18,6 +18,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -74,11 +75,11 @@ func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string, more
 	all := append([]*message.Message{message.NewMessageWithContext(ctx, id, mark)}, more...)
 	go func() { result <- p.Publish(to, all...) }()
 
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, fmt.Sprintf("%q on the wire", mark), func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return bytes.Contains(p.sent.Bytes(), mark)
-	}, wait, time.Millisecond)
+	}, promptly, testutil.Every(time.Millisecond))
 
 	require.Empty(t, result, "the answer was held back")
 	return result
@@ -89,7 +90,7 @@ func (p *tapped) unawaited(t *testing.T, to, id string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	result := p.underWay(t, ctx, to, id)
 	cancel()
-	requireUnavailable(t, receive(t, result), rabbitmq.ErrUnconfirmed)
+	requireUnavailable(t, testutil.Receive(t, "the result of Publish", result, promptly), rabbitmq.ErrUnconfirmed)
 }
 
 // C6, C5: late returns for canceled Publish calls do not block other calls, and do not make an
@@ -151,7 +152,7 @@ func TestC6_AbandonedGuiltyMessage(t *testing.T) {
 	other := p.underWay(t, t.Context(), name, "other")
 
 	proxy.Heal()
-	requireUnavailable(t, receive(t, other), rabbitmq.ErrConnection)
+	requireUnavailable(t, testutil.Receive(t, "the result of the other message", other, promptly), rabbitmq.ErrConnection)
 	require.NoError(t, p.Publish(name, message.NewMessage("other", nil)))
 }
 
@@ -177,8 +178,8 @@ func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 	good := p.underWay(t, t.Context(), "good", "m")
 
 	proxy.Heal()
-	requireRejected(t, receive(t, bad), rabbitmq.ErrRefused)
-	requireUnavailable(t, receive(t, good), rabbitmq.ErrConnection)
+	requireRejected(t, testutil.Receive(t, "the result of the bad message", bad, promptly), rabbitmq.ErrRefused)
+	requireUnavailable(t, testutil.Receive(t, "the result of the good message", good, promptly), rabbitmq.ErrConnection)
 }
 
 // C6: even under constant load, the publisher finds a bad message that the broker's error does not identify.
@@ -212,7 +213,12 @@ func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 			break
 		}
 		before := sent.Load() // retry after many other messages, as the forwarder would
-		require.Eventually(t, func() bool { return sent.Load() > before+500 }, wait, time.Millisecond)
+		testutil.EventuallyNoError(t, "many other messages", func() error {
+			if got := sent.Load(); got < before+501 {
+				return fmt.Errorf("got %d, want at least %d", got, before+501)
+			}
+			return nil
+		}, promptly, testutil.Every(time.Millisecond))
 	}
 
 	cancel()
@@ -238,10 +244,10 @@ func TestC6_FrozenBroker(t *testing.T) {
 	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
 	result := make(chan error, 2)
 	go func() { result <- p.Publish(topic(), message.NewMessage("m", nil)) }()
-	requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
+	requireUnavailable(t, testutil.Receive(t, "the result of Publish", result, promptly), rabbitmq.ErrConnection)
 
 	go func() { result <- p.Close() }()
-	require.NoError(t, receive(t, result))
+	require.NoError(t, testutil.Receive(t, "the result of Close", result, promptly))
 }
 
 // D6: errors reveal no part of a password, even if the password makes the URI unparsable.

@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -68,7 +69,7 @@ func TestC5_ConcurrentCallers(t *testing.T) {
 	}
 
 	for range cap(errs) {
-		require.NoError(t, receive(t, errs))
+		require.NoError(t, testutil.Receive(t, "the result of Publish", errs, promptly))
 	}
 
 	require.Equal(t, 20*cap(errs), ready(t, channel, name))
@@ -120,14 +121,15 @@ func TestD5_PublisherCloses(t *testing.T) {
 		all.Go(func() { require.NoError(t, p.Close()) })
 	}
 
-	require.Eventually(t, func() bool { // until Close has begun
+	testutil.EventuallyNoError(t, "the start of Close", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		return errors.Is(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrClosed)
-	}, wait, time.Millisecond)
+		return expectError(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrClosed)
+	}, promptly)
 
 	resume()
-	requireRejected(t, receive(t, inFlight), rabbitmq.ErrUnroutable) // the broker's response, not a closed connection
+	result := testutil.Receive(t, "the result of the message in flight", inFlight, promptly)
+	requireRejected(t, result, rabbitmq.ErrUnroutable) // the broker's response, not a closed connection
 
 	all.Wait()
 	requireUnavailable(t, p.Publish("nowhere", message.NewMessage("m", nil)), rabbitmq.ErrClosed)

@@ -2,6 +2,7 @@ package amqp_test
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -48,7 +50,12 @@ func TestA20_ShutdownKeepsTheBacklogOfWatermillAMQP(t *testing.T) {
 	require.NoError(t, r.Run(t.Context()))
 	stored, err := store.Stored(t.Context(), "billing")
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return int(handled.Load()+stored.Waiting)+ready(t, channel, name) >= count }, wait, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "every message to be handled, stored or requeued", func() error {
+		if got := int(handled.Load()+stored.Waiting) + ready(t, channel, name); got < count {
+			return fmt.Errorf("got %d, want at least %d", got, count)
+		}
+		return nil
+	}, promptly)
 }
 
 // B6: retries count toward InFlight only if the application has set it.
@@ -95,7 +102,7 @@ func TestB6_RetriesShareAnExplicitInFlight(t *testing.T) {
 				})
 			})
 
-			require.Eventually(t, func() bool { return done.Load() == 40 }, wait, 5*time.Millisecond)
+			testutil.EventuallyEqual(t, "the handled messages", 40, done.Load, promptly)
 			require.False(t, exceeded.Load())
 		})
 	}

@@ -2,8 +2,8 @@ package amqp_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -40,12 +41,15 @@ func TestC12_SpansNameTheBrokerInsideAWrapper(t *testing.T) {
 	require.NoError(t, err)
 
 	r.AddConsumerHandler("billing", queue, subscriber, func(*message.Message) error { return nil })
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(t.Context()) }()
-	require.Eventually(t, func() bool { return len(spans.Ended()) >= 2 }, wait, time.Millisecond)
+	stop := testutil.Run(t, r)
+	testutil.EventuallyNoError(t, "the ended spans", func() error {
+		if got := len(spans.Ended()); got < 2 {
+			return fmt.Errorf("got %d, want at least 2", got)
+		}
+		return nil
+	}, promptly)
 
-	require.NoError(t, r.Close())
-	require.NoError(t, receive(t, ended))
+	stop()
 
 	for _, span := range spans.Ended() {
 		require.Contains(t, span.Attributes(), attribute.String("messaging.system", "rabbitmq"), span.Name())

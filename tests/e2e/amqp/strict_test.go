@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -37,7 +38,7 @@ func startupError(t *testing.T, r *router.Router) error {
 		return err
 	case <-r.Running():
 		require.NoError(t, r.Close())
-		return receive(t, stopped)
+		return testutil.Receive(t, "the router's end", stopped, promptly)
 	}
 }
 
@@ -124,7 +125,7 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	declare(t, channel, queue)
 
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "1"}))
-	require.Eventually(t, func() bool { return ready(t, channel, queue) == 1 }, wait, 5*time.Millisecond)
+	awaitReady(t, channel, queue, 1)
 
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}
@@ -170,11 +171,9 @@ func TestStrictRetriesFromTheInboxIfTheOrderingKeyChanges(t *testing.T) {
 
 	cfg := router.SubscriberConfig{OrderingKey: func(msg *message.Message) string { return msg.Metadata.Get("key") }}
 	r.AddConsumerHandler("billing", q.name, router.Configure(newSubscriber(t, q.cfg), cfg), func(*message.Message) error { handled <- true; return nil })
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(t.Context()) }()
-	receive(t, handled)
-	require.NoError(t, r.Close())
+	stop := testutil.Run(t, r)
+	testutil.Receive(t, "the handler's call", handled, promptly)
+	stop()
 
-	require.NoError(t, receive(t, stopped))
 	require.ErrorContains(t, failure, "Config.Strict rejects ordering_key_changed")
 }

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -44,7 +45,7 @@ func TestA4_UnreadableMessageAtTheStart(t *testing.T) {
 		}
 
 		fill(t, channel, queues[2], 1)
-		receive(t, in).Ack()
+		nextDelivery(t, in).Ack()
 		require.NoError(t, s.Close())
 	}
 }
@@ -68,7 +69,7 @@ func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
 
 	handled := map[string]bool{}
 	for len(handled) < n {
-		msg := receive(t, in)
+		msg := nextDelivery(t, in)
 		handled[msg.UUID] = true
 		msg.Ack()
 	}
@@ -94,22 +95,28 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 	require.NoError(t, err)
 
 	poison(t, channel, unreadable)
-	require.Eventually(t, func() bool { return log.Has("error", "at the head of this queue", unreadable) }, wait, time.Millisecond, "%s", log)
+	testutil.Eventually(t, "the report of the unreadable message", func() bool {
+		return log.Has("error", "at the head of this queue", unreadable)
+	}, promptly, testutil.Showing(log.String))
 	require.False(t, log.Has("error", "at the head of this queue", healthy), "%s", log)
 
 	losses := log.Count("error", "at the head of this queue", unreadable)
-	for i := range 20 { // while the unreadable queue keeps failing
+	for range 20 { // while the unreadable queue keeps failing
 		fill(t, channel, healthy, 1)
-		receive(t, in).Ack()
-		require.Eventually(t, func() bool { return i < 19 || log.Count("error", "at the head of this queue", unreadable) > losses }, wait, time.Millisecond)
+		nextDelivery(t, in).Ack()
 	}
+
+	testutil.Eventually(t, "another report of the unreadable message", func() bool {
+		return log.Count("error", "at the head of this queue", unreadable) > losses
+	}, promptly, testutil.Showing(log.String))
 
 	require.False(t, log.Has("error", "has stopped", healthy), "%s", log)
 
 	_, err = channel.QueuePurge(unreadable, false)
 	require.NoError(t, err)
 
-	require.Eventually(t, func() bool { // the purge removes the message only between two deliveries
+	// The purge removes the message only between two deliveries.
+	testutil.Eventually(t, "a delivery from the purged queue", func() bool {
 		_, err = channel.QueuePurge(unreadable, false)
 		require.NoError(t, err)
 		fill(t, channel, unreadable, 1)
@@ -121,11 +128,12 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 		case <-time.After(time.Second):
 			return false
 		}
-	}, wait, time.Millisecond)
+	}, promptly, testutil.Showing(log.String))
 
-	require.Eventually(t, func() bool { // the queue eventually delivers several messages at a time again
+	// The queue eventually delivers several messages at a time again.
+	testutil.Eventually(t, "two deliveries at a time", func() bool {
 		fill(t, channel, unreadable, 2)
-		first := receive(t, unread)
+		first := nextDelivery(t, unread)
 		defer first.Ack()
 
 		select {
@@ -135,5 +143,5 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 		case <-time.After(100 * time.Millisecond):
 			return false
 		}
-	}, wait, time.Millisecond)
+	}, promptly, testutil.Showing(log.String))
 }

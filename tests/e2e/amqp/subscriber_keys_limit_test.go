@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -41,7 +42,7 @@ func TestB15_FailingMessageReachesTheDeadLetterExchange(t *testing.T) {
 				q.expect(in, c.id).Nack()
 			}
 
-			require.Eventually(t, func() bool { return ready(t, q.channel, dead) == 1 }, wait, 5*time.Millisecond)
+			awaitReady(t, q.channel, dead, 1)
 			q.publish("a1")
 			q.expect(in, "a1").Ack()
 		})
@@ -137,11 +138,13 @@ func TestB15_WaitingMessagesDoNotStartAfterALostChannel(t *testing.T) {
 	proxy := q.useProxy()
 	s, in := q.subscribe()
 	q.publish("a0", "a1", "b0")
-	running := []*message.Message{receive(t, in), receive(t, in)} // b0 shows that a1 is in its lane
+	running := []*message.Message{nextDelivery(t, in), nextDelivery(t, in)} // b0 shows that a1 is in its lane
 	proxy.Cut()
 
 	q.awaitReady(3)
-	require.Eventually(t, func() bool { return s.Ping(t.Context()) != nil }, wait, time.Millisecond)
+	testutil.Eventually(t, "a failing Ping", func() bool {
+		return s.Ping(t.Context()) != nil
+	}, promptly, testutil.Every(time.Millisecond))
 
 	_, err := q.channel.QueuePurge(q.name, false)
 	require.NoError(t, err)
@@ -165,17 +168,16 @@ func TestB15_CompetingConsumerResumesAfterAReconnect(t *testing.T) {
 	q.subscribe()
 	q.subscribe()
 
-	consumers := func(n int) func() bool {
-		return func() bool {
-			queue, err := q.channel.QueueDeclarePassive(q.name, true, false, false, false, nil)
-			return err == nil && queue.Consumers == n
-		}
+	consumers := func() int {
+		queue, err := q.channel.QueueDeclarePassive(q.name, true, false, false, false, nil)
+		require.NoError(t, err)
+		return queue.Consumers
 	}
 
 	proxy.Cut()
-	require.Eventually(t, consumers(2), wait, 5*time.Millisecond)
+	testutil.EventuallyEqual(t, "the loss of a consumer", 2, consumers, promptly)
 
 	proxy.Restore(t)
-	require.Eventually(t, consumers(3), wait, 5*time.Millisecond)
-	require.Eventually(t, func() bool { return s.Ping(t.Context()) == nil }, wait, 5*time.Millisecond)
+	testutil.EventuallyEqual(t, "the return of the consumer", 3, consumers, promptly)
+	testutil.EventuallyNoError(t, "a successful Ping", func() error { return s.Ping(t.Context()) }, promptly)
 }

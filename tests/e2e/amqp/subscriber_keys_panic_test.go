@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -41,12 +42,13 @@ func TestB15_PanicInOrderingKeyKeepsTheQueueOrder(t *testing.T) {
 				return nil
 			})
 
-			stopped := make(chan error, 1)
-			go func() { stopped <- r.Run(t.Context()) }()
-			got := []string{receive(t, handled), receive(t, handled), receive(t, handled)}
-			require.NoError(t, r.Close())
+			stop := testutil.Run(t, r)
+			var got []string
+			for range 3 {
+				got = append(got, testutil.Receive(t, "a handled message", handled, promptly))
+			}
+			stop()
 
-			require.NoError(t, receive(t, stopped))
 			require.Equal(t, sent, got)
 		})
 	}

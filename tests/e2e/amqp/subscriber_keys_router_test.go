@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -37,9 +38,12 @@ func runRouterOn(t *testing.T, store *inboxstore.Memory, add func(*router.Router
 	require.NoError(t, err)
 
 	add(r)
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(t.Context()) }()
-	t.Cleanup(func() { require.NoError(t, receive(t, stopped)) })
+	running, err := testutil.Start(t.Context(), r)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		testutil.Receive(t, "the router's end", running.Ended(), promptly)
+		require.NoError(t, running.Wait())
+	})
 
 	return log
 }
@@ -144,11 +148,14 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 				})
 			})
 
-			require.Eventually(t, func() bool {
+			testutil.EventuallyNoError(t, "the last message of every key", func() error {
 				mu.Lock()
 				defer mu.Unlock()
-				return !slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(ran[key], key+"5") })
-			}, wait, 5*time.Millisecond)
+				if slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(ran[key], key+"5") }) {
+					return fmt.Errorf("the handler has run for %v", ran)
+				}
+				return nil
+			}, promptly)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -186,7 +193,7 @@ func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
 	q.publish(ids...)
 	var got []string
 	for range ids {
-		got = append(got, receive(t, handled))
+		got = append(got, testutil.Receive(t, "a handled message", handled, promptly))
 	}
 
 	require.ElementsMatch(t, ids, got)
@@ -219,16 +226,23 @@ func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 	q.publish("a0", "a1")
 	require.NoError(t, q.channel.Publish("", q.name, true, false, amqp.Publishing{MessageId: "a0", Body: []byte("corrected")}))
 	q.publish("b0")
-	require.ElementsMatch(t, []string{"a0", "b0"}, []string{receive(t, ran), receive(t, ran)})
+	first := testutil.Receive(t, "the first message of one key", ran, promptly)
+	second := testutil.Receive(t, "the first message of the other key", ran, promptly)
+	require.ElementsMatch(t, []string{"a0", "b0"}, []string{first, second})
 
 	proxy.Cut()
-	require.Eventually(t, func() bool { return ready(t, q.channel, q.name) >= 3 }, wait, 5*time.Millisecond)
+	testutil.EventuallyNoError(t, "the requeued messages", func() error {
+		if got := ready(t, q.channel, q.name); got < 3 {
+			return fmt.Errorf("got %d, want at least 3", got)
+		}
+		return nil
+	}, promptly)
 
 	proxy.Restore(t)
 	q.awaitReady(0)
 	result <- middleware.Permanent(errors.New("invalid"))
-	require.Equal(t, "a1", receive(t, ran))
-	require.Equal(t, "corrected", receive(t, ran))
+	require.Equal(t, "a1", testutil.Receive(t, "the next message of the key", ran, promptly))
+	require.Equal(t, "corrected", testutil.Receive(t, "the corrected message", ran, promptly))
 }
 
 func TestB15_KeyFromADecoratorIsWarnedOf(t *testing.T) {
@@ -245,6 +259,6 @@ func TestB15_KeyFromADecoratorIsWarnedOf(t *testing.T) {
 		})
 	})
 
-	receive(t, handled)
+	testutil.Receive(t, "the handler's call", handled, promptly)
 	require.True(t, log.Has("error", "WARNING: ordering key changed"), log)
 }

@@ -2,6 +2,7 @@ package amqp_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -91,14 +92,14 @@ func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message)
 
 func (q *keyedQueue) expect(in <-chan *message.Message, id string) *message.Message {
 	q.Helper()
-	msg := receive(q, in)
+	msg := testutil.Receive(q, "the delivery of "+id, in, promptly)
 	require.Equal(q, id, msg.UUID)
 	return msg
 }
 
 func (q *keyedQueue) awaitReady(n int) {
 	q.Helper()
-	require.Eventually(q, func() bool { return ready(q, q.channel, q.name) == n }, wait, 5*time.Millisecond)
+	awaitReady(q, q.channel, q.name, n)
 }
 
 func series(key string, n int) (ids []string) {
@@ -128,7 +129,7 @@ func TestB15_KeyWaitsWithoutUsingASlot(t *testing.T) {
 	q.expect(in, "a2").Ack()
 
 	q.publish("1", "2") // messages without a key run concurrently
-	for _, msg := range []*message.Message{receive(t, in), receive(t, in)} {
+	for _, msg := range []*message.Message{nextDelivery(t, in), nextDelivery(t, in)} {
 		msg.Ack()
 	}
 
@@ -233,10 +234,13 @@ func TestB15_ReconnectWaitsForTheFormerConsumer(t *testing.T) {
 	s, in := q.subscribe()
 	running := q.expect(in, "a0")
 
-	require.Eventually(t, func() bool {
-		_ = first.Load().Close()                              // repeated, because the driver extends the deadline
-		return dials.Load() > 1 && s.Ping(t.Context()) == nil // the subscription is ready while it waits
-	}, wait, 5*time.Millisecond)
+	testutil.EventuallyNoError(t, "a new connection", func() error {
+		_ = first.Load().Close() // repeated, because the driver extends the deadline
+		if dials.Load() <= 1 {
+			return errors.New("the subscriber has not dialed again")
+		}
+		return s.Ping(t.Context()) // the subscription is ready while it waits
+	}, promptly, testutil.Every(5*time.Millisecond))
 
 	running.Nack()
 	require.Equal(t, len(ids)-4*q.cfg.InFlight, ready(t, q.channel, q.name))
@@ -253,7 +257,7 @@ func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 	proxy := q.useProxy()
 	s, in := q.subscribe()
 	q.publish("a0", "a1", "b0")
-	first := []*message.Message{receive(t, in), receive(t, in)}
+	first := []*message.Message{nextDelivery(t, in), nextDelivery(t, in)}
 	proxy.Cut()
 	q.awaitReady(3)
 	proxy.Restore(t)
@@ -262,7 +266,7 @@ func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 		s.GiveBack(msg)
 	}
 
-	rescued := []*message.Message{receive(t, in), receive(t, in)}
+	rescued := []*message.Message{nextDelivery(t, in), nextDelivery(t, in)}
 	proxy.Cut()
 	q.awaitReady(3)
 

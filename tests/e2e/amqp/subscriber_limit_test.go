@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -27,15 +28,15 @@ func quorum(t *testing.T, cfg *wmamqp.Config, limit int) (channel *amqp.Channel,
 func counts(t *testing.T, channel *amqp.Channel, queue string, n int) (all []int64) {
 	t.Helper()
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "the remaining messages", n, func() int {
 		d, there, err := channel.Get(queue, false)
 		require.NoError(t, err)
 		if there {
 			count, _ := d.Headers["x-delivery-count"].(int64)
 			all = append(all, count)
 		}
-		return len(all) == n
-	}, wait, time.Millisecond, "%d of %d are left", len(all), n)
+		return len(all)
+	}, promptly, testutil.Every(time.Millisecond))
 
 	return all
 }
@@ -55,14 +56,14 @@ func TestA20_RestartsSpendTheLimitOnceEach(t *testing.T) {
 				require.NoError(t, err)
 				in, err := s.Subscribe(t.Context(), queue)
 				require.NoError(t, err)
-				require.Eventually(t, func() bool { return ready(t, channel, queue) == messages-32 }, wait, time.Millisecond)
+				awaitReady(t, channel, queue, messages-32)
 
 				if begun {
-					s.GiveBack(receive(t, in))
+					s.GiveBack(nextDelivery(t, in))
 				}
 
 				require.NoError(t, s.Close())
-				require.Eventually(t, func() bool { return ready(t, channel, queue) == messages }, wait, time.Millisecond)
+				awaitReady(t, channel, queue, messages)
 			}
 
 			for _, count := range counts(t, channel, queue, messages) {
@@ -95,8 +96,8 @@ func TestA4_RedeliveriesWithMarshalersOfWatermill(t *testing.T) {
 
 			for range 2 { // the second round republishes the received message
 				require.NoError(t, p.Publish(queue, sent))
-				receive(t, in).Nack()
-				again := receive(t, in)
+				nextDelivery(t, in).Nack()
+				again := nextDelivery(t, in)
 				require.Equal(t, "order-1", again.UUID)
 				require.Equal(t, "application/json", again.Metadata[rabbitmq.MetadataContentType])
 				require.Equal(t, "1", again.Metadata["trace"])

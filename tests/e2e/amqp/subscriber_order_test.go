@@ -25,16 +25,16 @@ func TestOneAtATimeKeepsTheOrder(t *testing.T) {
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 
-	receive(t, in).Nack()
+	nextDelivery(t, in).Nack()
 
-	slow := receive(t, in)
+	slow := nextDelivery(t, in)
 	require.Equal(t, "m0", slow.UUID, "it was put back")
 
 	proxy.Cut()
-	require.Eventually(t, func() bool { return ready(t, channel, queue) == 4 }, wait, time.Millisecond)
+	awaitReady(t, channel, queue, 4)
 
 	proxy.Restore(t)
-	require.Eventually(t, func() bool { return ready(t, channel, queue) == 3 }, wait, time.Millisecond, "it is delivered again")
+	awaitReady(t, channel, queue, 3) // the first message is delivered again
 
 	select {
 	case msg := <-in:
@@ -44,7 +44,7 @@ func TestOneAtATimeKeepsTheOrder(t *testing.T) {
 
 	slow.Ack()
 	for _, id := range []string{"m0", "m1", "m2", "m3"} {
-		msg := receive(t, in)
+		msg := nextDelivery(t, in)
 		require.Equal(t, id, msg.UUID)
 		msg.Ack()
 	}

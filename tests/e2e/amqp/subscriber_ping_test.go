@@ -2,6 +2,7 @@ package amqp_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
@@ -17,7 +19,17 @@ import (
 
 func awaitPing(t *testing.T, s *rabbitmq.Subscriber, succeeds bool) {
 	t.Helper()
-	require.Eventually(t, func() bool { return (s.Ping(t.Context()) == nil) == succeeds }, wait, time.Millisecond)
+
+	testutil.EventuallyNoError(t, "the expected result of Ping", func() error {
+		err := s.Ping(t.Context())
+		if succeeds {
+			return err
+		}
+		if err == nil {
+			return errors.New("it still succeeds")
+		}
+		return nil
+	}, promptly, testutil.Every(time.Millisecond))
 }
 
 func TestA25_SubscriberPingFollowsTheConnection(t *testing.T) {
@@ -37,7 +49,7 @@ func TestA25_SubscriberPingFollowsTheConnection(t *testing.T) {
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 
-	receive(t, in) // the consumer now waits to deliver the next message
+	nextDelivery(t, in) // the consumer now waits to deliver the next message
 	require.NoError(t, s.Ping(t.Context()))
 	proxy.Cut()
 	awaitPing(t, s, false)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -39,15 +40,17 @@ func TestA23_PrefetchedMessagesAreRescuedAfterALostChannel(t *testing.T) {
 	require.NoError(t, err)
 
 	for range ids {
-		receive(t, taken)
+		testutil.Receive(t, "the subscriber to take a message", taken, promptly)
 	}
 
 	proxy.Cut()
-	require.Eventually(t, func() bool { return s.Ping(t.Context()) != nil }, wait, time.Millisecond)
+	testutil.Eventually(t, "a failing Ping", func() bool {
+		return s.Ping(t.Context()) != nil
+	}, promptly, testutil.Every(time.Millisecond))
 
 	var rescued []string
 	for range ids {
-		msg := receive(t, in)
+		msg := nextDelivery(t, in)
 		require.True(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		rescued = append(rescued, msg.UUID)
 		msg.Ack()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -30,7 +29,7 @@ func crash(t *testing.T, url, queue string, n int) {
 	}
 
 	require.NoError(t, channel.Close())
-	require.Eventually(t, func() bool { return ready(t, watcher, queue) == before }, wait, time.Millisecond)
+	awaitReady(t, watcher, queue, before)
 }
 
 // asRouter returns a context for Subscribe that accepts a rescue. done is closed when it has ended.
@@ -62,16 +61,16 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	}
 
 	require.NoError(t, first.Reject(true))
-	require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
+	awaitReady(t, channel, queue, 2)
 	require.NoError(t, second.Close())
-	require.Eventually(t, func() bool { return ready(t, channel, queue) == 4 }, wait, time.Millisecond)
+	awaitReady(t, channel, queue, 4)
 
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	ctx, done := asRouter(t.Context(), true)
 	in, err := s.Subscribe(ctx, queue)
 	require.NoError(t, err)
 
-	rescued := []*message.Message{receive(t, in), receive(t, in)}
+	rescued := []*message.Message{nextDelivery(t, in), nextDelivery(t, in)}
 	for _, msg := range rescued {
 		require.Contains(t, []string{"m1", "m2"}, msg.UUID)
 		require.True(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
@@ -81,14 +80,14 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	<-done
 
 	for _, id := range []string{"m0", "m3"} {
-		msg := receive(t, in)
+		msg := nextDelivery(t, in)
 		require.Equal(t, id, msg.UUID)
 		require.False(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		s.GiveBack(msg)
 	}
 
 	require.NoError(t, s.Close())
-	require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
+	awaitReady(t, channel, queue, 2)
 }
 
 func TestA23_RescueSettings(t *testing.T) {
@@ -121,7 +120,7 @@ func TestA23_RescueSettings(t *testing.T) {
 			in, err := s.Subscribe(ctx, queue)
 			require.NoError(t, err)
 
-			msg := receive(t, in)
+			msg := nextDelivery(t, in)
 			require.Equal(t, c.rescued, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 			require.Equal(t, c.warned, log.Has("error", "WARNING: the broker may soon drop messages"))
 
@@ -194,12 +193,12 @@ func TestB13_CleanStopOfASingleActiveConsumerKeepsTheOrder(t *testing.T) {
 
 			for i := range stops {
 				standby, next := subscribeInOrder(t, cfg, queue)
-				msg := receive(t, in)
+				msg := nextDelivery(t, in)
 				require.Equal(t, fmt.Sprint("m", i), msg.UUID)
 
 				msg.Ack()
 				if i%2 == 0 { // otherwise the next message is only prefetched
-					active.GiveBack(receive(t, in))
+					active.GiveBack(nextDelivery(t, in))
 				}
 
 				require.NoError(t, active.Close())

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
@@ -30,9 +31,7 @@ func fill(t *testing.T, channel *amqp.Channel, queue string, n int) {
 // drained checks that nothing is left in a queue, ready or unacknowledged.
 func drained(t *testing.T, channel *amqp.Channel, queue string) {
 	t.Helper()
-	require.Eventually(t, func() bool { // unacked messages become ready when their channel closes
-		return ready(t, channel, queue) == 0
-	}, wait, time.Millisecond)
+	awaitReady(t, channel, queue, 0) // unacked messages become ready when their channel closes
 }
 
 // The subscriber delivers messages up to its in-flight limit, and each ack makes room for another. For a batch handler,
@@ -64,7 +63,7 @@ func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 
 			var flying []*message.Message
 			for range c.inFlight {
-				flying = append(flying, receive(t, in))
+				flying = append(flying, nextDelivery(t, in))
 			}
 
 			select {
@@ -80,7 +79,7 @@ func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 			}
 
 			for range 50 - c.inFlight {
-				receive(t, in).Ack()
+				nextDelivery(t, in).Ack()
 			}
 
 			first.Ack()
@@ -117,8 +116,8 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 
 				in, err := s.Subscribe(ctx, queue)
 				require.NoError(t, err)
-				first := receive(t, in)
-				second := receive(t, in)
+				first := nextDelivery(t, in)
+				second := nextDelivery(t, in)
 				go end(s, cancel)
 				<-first.Context().Done()
 				<-second.Context().Done()
@@ -153,14 +152,14 @@ func TestA11_CancelledConsumerIsNoMessage(t *testing.T) {
 		_, err = channel.QueueDelete(queue, false, false, false)
 		require.NoError(t, err)
 
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "the declaration of the queue", func() error {
 			c := bare(t, cfg.Connection.AmqpURI) // a missing queue closes the channel
 			_, err := c.QueueDeclarePassive(queue, true, false, false, false, nil)
-			return err == nil
-		}, wait, 10*time.Millisecond)
+			return err
+		}, promptly, testutil.Every(10*time.Millisecond))
 
 		fill(t, bare(t, cfg.Connection.AmqpURI), queue, 1)
-		msg := receive(t, in)
+		msg := nextDelivery(t, in)
 		require.Equal(t, "m0", msg.UUID)
 
 		msg.Ack()
@@ -182,7 +181,7 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 
-	late := receive(t, in)
+	late := nextDelivery(t, in)
 	require.False(t, s.Redelivered(late))
 
 	proxy.Cut()
@@ -190,7 +189,7 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 
 	again := map[string]bool{}
 	for len(again) == 0 { // a redelivery proves that the old channel has been replaced
-		if msg := receive(t, in); s.Redelivered(msg) {
+		if msg := nextDelivery(t, in); s.Redelivered(msg) {
 			again[msg.UUID] = true
 			msg.Ack()
 		} else {
@@ -203,7 +202,7 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 	<-late.Context().Done()
 
 	for len(again) < 3 {
-		msg := receive(t, in)
+		msg := nextDelivery(t, in)
 		if s.Redelivered(msg) {
 			again[msg.UUID] = true
 		}
@@ -226,7 +225,7 @@ func TestD6_MarshalerThatFails(t *testing.T) {
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 
-	msg := receive(t, in)
+	msg := nextDelivery(t, in)
 	require.Equal(t, "m1", msg.UUID)
 
 	msg.Ack()
@@ -278,11 +277,11 @@ func TestNackRequeuesOrDeadLetters(t *testing.T) {
 		in, err := s.Subscribe(t.Context(), queue)
 		require.NoError(t, err)
 
-		s.GiveBack(receive(t, in))
-		receive(t, in).Nack()
+		s.GiveBack(nextDelivery(t, in))
+		nextDelivery(t, in).Nack()
 
 		if !noRequeue {
-			msg := receive(t, in)
+			msg := nextDelivery(t, in)
 			require.True(t, rabbitmq.Redelivered(msg))
 			msg.Ack()
 		}

@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 )
 
@@ -47,6 +48,8 @@ func TestB15_ConsumerTimeoutReturnsAllMessagesInOrder(t *testing.T) {
 	}
 
 	slow.Ack()
-	require.Eventually(t, func() bool { return log.Has("info", "rabbitmq_consumer_resumed") }, wait, wait/1000)
+	testutil.Eventually(t, "the event rabbitmq_consumer_resumed", func() bool {
+		return log.Has("info", "rabbitmq_consumer_resumed")
+	}, promptly, testutil.Showing(log.String))
 	require.True(t, log.Has("error", "almost the consumer timeout"), log.String())
 }

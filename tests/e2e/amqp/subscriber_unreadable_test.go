@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -56,12 +56,10 @@ func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broke
 		return nil
 	})
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(t.Context()) }()
+	stopRouter := testutil.Run(t, r)
 
 	return func(n int) { fill(t, channel, queue, n) }, broken, handled, log, func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-ended)
+		stopRouter()
 		drained(t, channel, queue)
 		require.Empty(t, handled)
 	}
@@ -74,7 +72,7 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 	send, broken, handled, log, stop := unreading(t, func(cfg *router.Config) { store = cfg.Inbox.(*inboxstore.Memory) })
 	broken.Store(true)
 	send(2)
-	require.Equal(t, "m1 opened: {}", receive(t, handled))
+	require.Equal(t, "m1 opened: {}", testutil.Receive(t, "the readable message", handled, promptly))
 
 	dead := func() []inboxstore.DeadRow {
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
@@ -82,7 +80,9 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 		return dead
 	}
 
-	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
+	testutil.EventuallyEqual(t, "the dead message", 1, func() int {
+		return len(dead())
+	}, promptly, testutil.Showing(log.String))
 
 	replay := func() {
 		_, err := store.ReplayDead(t.Context(), dead()[0].Seq)
@@ -90,24 +90,28 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 	}
 
 	replay() // the marshaler is still broken
-	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
+	testutil.EventuallyEqual(t, "the dead message", 1, func() int {
+		return len(dead())
+	}, promptly, testutil.Showing(log.String))
 
 	broken.Store(false)
 	replay()
-	require.Equal(t, "m0 opened: {}", receive(t, handled))
+	require.Equal(t, "m0 opened: {}", testutil.Receive(t, "the replayed message", handled, promptly))
 
 	broken.Store(true)
 	send(1) // again
-	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
+	testutil.EventuallyEqual(t, "the dead message", 1, func() int {
+		return len(dead())
+	}, promptly, testutil.Showing(log.String))
 
 	broken.Store(false)
 	replay()
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "an inbox without stored messages", inboxstore.Stored{}, func() inboxstore.Stored {
 		stored, err := store.Stored(t.Context(), "h")
 		require.NoError(t, err)
-		return stored == inboxstore.Stored{}
-	}, wait, time.Millisecond, "%s", log)
+		return stored
+	}, promptly, testutil.Showing(log.String))
 
 	stop()
 }
@@ -117,7 +121,7 @@ func TestA11_UnreadableMessageWithoutInbox(t *testing.T) {
 	send, broken, handled, log, stop := unreading(t, func(cfg *router.Config) { cfg.EnableInbox = router.Off })
 	broken.Store(true)
 	send(2)
-	require.Equal(t, "m1 opened: {}", receive(t, handled))
+	require.Equal(t, "m1 opened: {}", testutil.Receive(t, "the readable message", handled, promptly))
 	require.True(t, log.Has("error", "so the message is rejected", "m0"), "%s", log)
 	stop()
 }

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -61,11 +62,7 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 			publish()
 
 			for range 16 {
-				select {
-				case <-begun:
-				case <-time.After(fixture.Timeout):
-					require.FailNow(t, "not all at once")
-				}
+				testutil.Receive(t, "the start of all 16 handlers together", begun)
 			}
 
 			close(finish)
@@ -122,7 +119,9 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 
 	for n := range restarts {
 		stop := launch()
-		require.Eventually(t, func() bool { return handled.Load() > int64(n*messages/restarts/2) }, fixture.Timeout, time.Millisecond)
+		testutil.EventuallyNoError(t, "more handled messages", func() error {
+			return fixture.AtLeast(handled.Load(), int64(n*messages/restarts/2)+1)
+		}, testutil.Every(time.Millisecond))
 		stop()
 	}
 
@@ -169,7 +168,14 @@ func TestQuorumQueueWithDeliveryLimit(t *testing.T) {
 	})
 
 	require.NoError(t, publisher.Publish(queue, message.NewMessage("poison", []byte("kept")), message.NewMessage(fixture.ID(0), nil), message.NewMessage(fixture.ID(1), nil)))
-	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 && depth(t, channel, dead) == 1 }, 4*fixture.Timeout, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "two effects and one dead letter", func() error {
+		effects := fixture.Effects(t, db, "billing")
+		letters := depth(t, channel, dead)
+		if effects != 2 || letters != 1 {
+			return fmt.Errorf("got %d effects and %d dead letters", effects, letters)
+		}
+		return nil
+	}, testutil.Within(4*fixture.Timeout))
 
 	d, found, err := channel.Get(dead, true)
 	require.NoError(t, err)

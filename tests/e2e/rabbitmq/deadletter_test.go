@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -137,13 +138,17 @@ func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 
 	for n := range 3 {
 		cmd, _ := b.launch(t, "fail once and hang")
-		require.Eventually(t, func() bool { return b.runs(t) == 2*(n+1) }, 4*fixture.Timeout, 20*time.Millisecond)
+		testutil.EventuallyEqual(t, "the handler's runs", 2*(n+1), func() int {
+			return b.runs(t)
+		}, testutil.Within(4*fixture.Timeout))
 		require.NoError(t, cmd.Process.Kill())
 		require.Error(t, cmd.Wait())
 	}
 
 	cmd, stdin := b.launch(t, "fail")
-	require.Eventually(t, func() bool { return len(b.dead(t)) == 1 }, 4*fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyEqual(t, "the dead message", 1, func() int {
+		return len(b.dead(t))
+	}, testutil.Within(4*fixture.Timeout))
 	require.NoError(t, stdin.Close())
 	require.NoError(t, cmd.Wait())
 	require.Zero(t, depth(t, fixture.AMQPChannel(t, b.url), b.queue))
@@ -161,10 +166,14 @@ func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 
 	before := b.runs(t)
 	cmd, stdin = b.launch(t, "fixed")
-	require.Eventually(t, func() bool { return fixture.Effects(t, b.db, "billing") == 1 }, 4*fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyEqual(t, "the effects of billing", 1, func() int {
+		return fixture.Effects(t, b.db, "billing")
+	}, testutil.Within(4*fixture.Timeout))
 
 	require.NoError(t, b.publisher.Publish(b.queue, poison, message.NewMessage("last", nil)))
-	require.Eventually(t, func() bool { return fixture.Effects(t, b.db, "billing") == 2 }, 4*fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyEqual(t, "the effects of billing", 2, func() int {
+		return fixture.Effects(t, b.db, "billing")
+	}, testutil.Within(4*fixture.Timeout))
 	require.NoError(t, stdin.Close())
 	require.NoError(t, cmd.Wait())
 	require.Equal(t, before+1, b.runs(t), "handled once")
@@ -192,7 +201,14 @@ func TestB6_MessageThatEndsTheProcess(t *testing.T) {
 	}
 
 	cmd, stdin := b.launch(t, "exit")
-	require.Eventually(t, func() bool { return fixture.Effects(t, b.db, "billing") == 1 && len(b.dead(t)) == 1 }, 4*fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyNoError(t, "one effect and one dead message", func() error {
+		effects := fixture.Effects(t, b.db, "billing")
+		dead := len(b.dead(t))
+		if effects != 1 || dead != 1 {
+			return fmt.Errorf("got %d effects and %d dead messages", effects, dead)
+		}
+		return nil
+	}, testutil.Within(4*fixture.Timeout))
 	require.NoError(t, stdin.Close())
 	require.NoError(t, cmd.Wait(), "the consumer lives on")
 	require.Equal(t, 5, b.runs(t))

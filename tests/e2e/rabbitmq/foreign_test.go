@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -76,7 +77,9 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 		})
 	})
 
-	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 }, 4*fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyEqual(t, "the effects of billing", 2, func() int {
+		return fixture.Effects(t, db, "billing")
+	}, testutil.Within(4*fixture.Timeout))
 	for range 2 { // duplicates
 		for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}"), Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "thrice"}}} {
 			require.NoError(t, channel.Publish("", queue, true, false, p))
@@ -131,7 +134,9 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 		Headers: amqp.Table{"CC": []any{"nobody"}, "amqp.priority": "high"},
 	}))
 
-	require.Eventually(t, func() bool { return depth(t, channel, dead) == 1 }, 4*fixture.Timeout, 10*time.Millisecond)
+	testutil.EventuallyEqual(t, "the dead letter", 1, func() int {
+		return depth(t, channel, dead)
+	}, testutil.Within(4*fixture.Timeout))
 	letter, found, err := channel.Get(dead, true)
 	require.NoError(t, err)
 	require.True(t, found)
@@ -166,5 +171,5 @@ func TestB6_DeadLetterExchangeOfWatermillsSubscriber(t *testing.T) {
 	})
 
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "m", Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "m"}}))
-	require.Eventually(t, func() bool { return depth(t, channel, dead) == 1 }, fixture.Timeout, 10*time.Millisecond)
+	testutil.EventuallyEqual(t, "the dead letter", 1, func() int { return depth(t, channel, dead) })
 }

@@ -2,9 +2,7 @@
 package rabbitmq_test
 
 import (
-	"context"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
@@ -52,29 +50,8 @@ func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add fun
 	r, err := router.New(cfg, watermill.NopLogger{})
 	require.NoError(t, err)
 	add(r)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, result)
 
-	stopped := false
-	stop = func() {
-		if stopped {
-			return
-		}
-
-		stopped = true
-		require.NoError(t, r.Close())
-
-		select {
-		case err := <-result:
-			require.NoError(t, err)
-		case <-time.After(4 * fixture.Timeout):
-			require.FailNow(t, "the router did not stop")
-		}
-	}
-	t.Cleanup(stop)
-
-	return stop
+	return testutil.Run(t, r)
 }
 
 // settled waits until a consumer has n effects and its queue is empty. It checks that each message
@@ -83,7 +60,9 @@ func settled(t *testing.T, db *sqlx.DB, url, queue, consumer string, n int) {
 	t.Helper()
 	channel := fixture.AMQPChannel(t, url)
 	fixture.AwaitEffects(t, db, consumer, n)
-	require.Eventually(t, func() bool { return depth(t, channel, queue) == 0 }, 12*fixture.Timeout, 10*time.Millisecond, "the queue is not empty")
+	testutil.EventuallyEqual(t, "an empty queue", 0, func() int {
+		return depth(t, channel, queue)
+	}, testutil.Within(12*fixture.Timeout))
 	fixture.RequireEffects(t, db, consumer, n)
 }
 

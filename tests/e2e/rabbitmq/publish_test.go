@@ -1,6 +1,7 @@
 package rabbitmq_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -67,9 +69,15 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	}
 
 	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: cfg}), quick)
-	require.Eventually(t, func() bool {
-		return len(forwarded()) == 50 && missing().State == "dead" && unbound().State == "dead"
-	}, 4*fixture.Timeout, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "50 forwarded rows and two dead ones", func() error {
+		count := len(forwarded())
+		missingState := missing().State
+		unboundState := unbound().State
+		if count != 50 || missingState != "dead" || unboundState != "dead" {
+			return fmt.Errorf("%d rows are forwarded, and the other two are %s and %s", count, missingState, unboundState)
+		}
+		return nil
+	}, testutil.Within(4*fixture.Timeout))
 
 	stop()
 	require.GreaterOrEqual(t, depth(t, channel, queue), 50)
@@ -100,7 +108,14 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	large := appendTo(t, store, queue, "large", 1001)
 	small := appendTo(t, store, queue, "small", 1000)
 	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(server.URL)}), quick)
-	require.Eventually(t, func() bool { return large().State == "dead" && small().State == "forwarded" }, 4*fixture.Timeout, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "a dead large message and a forwarded small one", func() error {
+		largeState := large().State
+		smallState := small().State
+		if largeState != "dead" || smallState != "forwarded" {
+			return fmt.Errorf("the large one is %s, and the small one is %s", largeState, smallState)
+		}
+		return nil
+	}, testutil.Within(4*fixture.Timeout))
 
 	stop()
 	require.Contains(t, large().LastError, "1001")
@@ -126,22 +141,32 @@ func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 			store := fixture.NewOutbox(db)
 			stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(through)}), quick)
 			first := appendTo(t, store, queue, "first", 1)
-			require.Eventually(t, func() bool { return first().State == "forwarded" }, fixture.Timeout, time.Millisecond)
+			testutil.EventuallyEqual(t, "the first row to be forwarded", outboxstore.Forwarded, func() outboxstore.State {
+				return first().State
+			})
 
 			proxy.Hurt(t, "timeout", stream, map[string]any{"timeout": 0})
 			second := appendTo(t, store, queue, "second", 1)
-			require.Eventually(t, func() bool { return second().State == "leased" }, fixture.Timeout, time.Millisecond)
+			testutil.EventuallyEqual(t, "the claim of the second row", outboxstore.Leased, func() outboxstore.State {
+				return second().State
+			}, testutil.Every(time.Millisecond))
 
 			if stream == "downstream" {
-				require.Eventually(t, func() bool { return depth(t, channel, queue) == 2 }, fixture.Timeout, time.Millisecond)
+				testutil.EventuallyEqual(t, "both messages in the queue", 2, func() int {
+					return depth(t, channel, queue)
+				}, testutil.Every(time.Millisecond))
 			}
 
 			proxy.Cut()
-			require.Eventually(t, func() bool { return second().State == "pending" }, fixture.Timeout, time.Millisecond)
+			testutil.EventuallyEqual(t, "the release of the second row", outboxstore.Pending, func() outboxstore.State {
+				return second().State
+			}, testutil.Every(time.Millisecond))
 
 			proxy.Heal()
 			proxy.Restore(t)
-			require.Eventually(t, func() bool { return second().State == "forwarded" }, fixture.Timeout, time.Millisecond)
+			testutil.EventuallyEqual(t, "the second row to be forwarded", outboxstore.Forwarded, func() outboxstore.State {
+				return second().State
+			})
 
 			stop()
 			require.Zero(t, second().Rejections)

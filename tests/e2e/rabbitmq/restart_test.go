@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -70,7 +71,9 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 		inStep.Store(0)
 		defer inStep.Store(0)
 		before := fixture.Effects(t, db, "billing")
-		require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") > before+50 }, 12*fixture.Timeout, 10*time.Millisecond, "nothing is handled any more")
+		testutil.EventuallyNoError(t, "more handled messages", func() error {
+			return fixture.AtLeast(fixture.Effects(t, db, "billing"), before+51)
+		}, testutil.Within(12*fixture.Timeout))
 	}
 
 	progress()
@@ -88,11 +91,11 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	alarm(t, server, "0")
 	inStep.Store(0)
 
-	require.Eventually(t, func() bool { // wait for a backlog, which shows that the forwarder is blocked
+	testutil.EventuallyNoError(t, "a backlog, which shows that the forwarder is blocked", func() error {
 		var waiting int
 		require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`))
-		return waiting > 100
-	}, 6*fixture.Timeout, 10*time.Millisecond)
+		return fixture.AtLeast(waiting, 101)
+	}, testutil.Within(6*fixture.Timeout))
 
 	alarm(t, server, "0.6")
 	progress()
