@@ -57,10 +57,9 @@ func newService(t *testing.T, with settings) *service {
 		return with.inHandler(msg)
 	})
 
-	result := make(chan error, 1)
-	go func() { result <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, result)
-	t.Cleanup(func() { require.NoError(t, <-result) })
+	running, err := testutil.Start(t.Context(), r)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, running.Wait()) })
 
 	return s
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -113,27 +114,11 @@ func producers(t *testing.T, work *uow.UnitOfWork) map[string]func(message.Messa
 			msg := message.NewMessage(watermill.NewULID(), nil)
 			output <- messages
 			in <- msg
-			select {
-			case <-msg.Acked():
-			case <-time.After(fixture.Timeout):
-				t.Fatalf("%s: the message was not acked", name)
-			}
+			testutil.Receive(t, "the ack of "+name, msg.Acked())
 		}
 	}
 
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-
-	select {
-	case <-r.Running():
-	case err := <-stopped:
-		t.Fatalf("the router did not start: %v", err)
-	}
-
-	t.Cleanup(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-stopped)
-	})
+	testutil.Run(t, r)
 
 	return ways
 }

@@ -5,12 +5,12 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -148,12 +148,12 @@ func wrongPassword(t *testing.T) (dsn string) {
 	}
 
 	dsn = fixture.WithUser(t, dsn, url.UserPassword("careful", "hunter2"))
-	require.Eventually(t, func() bool { // the reload is asynchronous
+	testutil.Eventually(t, "the server to reject the password", func() bool { // the reload is asynchronous
 		probe, err := sqlx.Open("postgres", dsn)
 		require.NoError(t, err)
 		defer probe.Close()
 		return probe.Ping() != nil
-	}, fixture.Timeout, 20*time.Millisecond)
+	})
 
 	return dsn
 }

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
@@ -96,14 +96,16 @@ func TestF2_CLIForwardObeysAPause(t *testing.T) {
 	}
 
 	f := startForward(t, tool, "--allow-unroutable", "--poll", "20ms")
-	require.Eventually(t, func() bool { return forwarded(t, db) > 0 }, fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyNoError(t, "the first forwarded row", func() error {
+		return fixture.AtLeast(forwarded(t, db), 1)
+	})
 
 	var state string
 	require.NoError(t, db.Get(&state, `SELECT state FROM outbox_messages WHERE topic = $1`, paused))
 	require.Equal(t, "pending", state, "the later message of the other topic overtook it")
 
 	tool.json(t, new(any), "outbox", "resume", paused, "--yes")
-	require.Eventually(t, func() bool { return forwarded(t, db) == 2 }, fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyEqual(t, "both forwarded rows", 2, func() int { return forwarded(t, db) })
 	require.NoError(t, f.cmd.Process.Signal(syscall.SIGTERM))
 	f.end()
 	var published int

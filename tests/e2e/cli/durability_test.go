@@ -77,11 +77,8 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, logger)
 			require.NoError(t, err)
 
-			stopped := make(chan error, 1)
-			go func() { stopped <- r.Run(t.Context()) }()
-			testutil.AwaitRunning(t, r, stopped)
-			require.NoError(t, r.Close())
-			require.NoError(t, <-stopped)
+			stop := testutil.Run(t, r)
+			stop()
 
 			var logged []string
 			for _, line := range logger.Captured()[watermill.ErrorLogLevel] {

@@ -3,6 +3,7 @@ package cli_test
 import (
 	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os/exec"
@@ -12,10 +13,10 @@ import (
 	"time"
 
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -52,7 +53,9 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 
 	for kills := 1; kills <= 3; kills++ {
 		f := startForward(t, tool, "--lease", "1s", "--workers", "4")
-		require.Eventually(t, func() bool { return forwarded(t, db) >= kills*100 }, fixture.Timeout, 10*time.Millisecond)
+		testutil.EventuallyNoError(t, "the forwarded rows", func() error {
+			return fixture.AtLeast(forwarded(t, db), kills*100)
+		}, testutil.Every(10*time.Millisecond))
 		require.NoError(t, f.cmd.Process.Signal(syscall.SIGKILL))
 		f.end()
 		produce(messages/2+(kills-1)*messages/6+1, messages/2+kills*messages/6)
@@ -71,13 +74,11 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	require.NoError(t, err)
 
 	seen := map[string]bool{}
+	missing := testutil.Showing(func() string {
+		return fmt.Sprintf("%d of %d came: lost=%d", len(seen), messages, messages-len(seen))
+	})
 	for len(seen) < messages {
-		var msg *message.Message
-		select {
-		case msg = <-got:
-		case <-time.After(fixture.Timeout):
-			require.FailNow(t, "messages are missing", "%d of %d came: lost=%d", len(seen), messages, messages-len(seen))
-		}
+		msg := testutil.Receive(t, "a forwarded message", got, missing)
 
 		require.Equal(t, "counted", msg.Metadata.Get("type"))
 		require.Equal(t, `{"n":`+strings.TrimPrefix(msg.UUID, "message-")+`}`, string(msg.Payload))
@@ -137,18 +138,25 @@ func forwarded(t *testing.T, db *sqlx.DB) (n int) {
 
 // requireServes checks the endpoints.
 func requireServes(t *testing.T, address string) {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: fixture.Timeout}
 	serves := func(path, text string) {
 		// Retry, because the endpoints time out quickly on a slow database.
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, fmt.Sprintf("%s to serve %q", path, text), func() error {
 			answer, err := client.Get("http://" + address + path)
 			if err != nil {
-				return false
+				return err
 			}
 			defer answer.Body.Close()
+
 			body, err := io.ReadAll(answer.Body)
-			return err == nil && answer.StatusCode == http.StatusOK && strings.Contains(string(body), text)
-		}, fixture.Timeout, 20*time.Millisecond, "%s %s", path, text)
+			if err != nil {
+				return err
+			}
+			if answer.StatusCode != http.StatusOK || !strings.Contains(string(body), text) {
+				return fmt.Errorf("%s: %s", answer.Status, body)
+			}
+			return nil
+		})
 	}
 
 	serves("/healthz", "")

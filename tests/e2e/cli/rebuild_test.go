@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -58,16 +59,24 @@ func (p projection) runUntil(offset int64, want inboxstore.Stored, failures map[
 		return err
 	})
 
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, stopped)
+	stop := testutil.Run(t, r)
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the stored messages and the committed offset", func() error {
 		stored, err := p.store.Stored(t.Context(), "timeline")
-		return err == nil && stored == want && p.topic.Committed(t, p.topic.Name) == offset
-	}, fixture.Timeout, 20*time.Millisecond)
+		if err != nil {
+			return err
+		}
+		if stored != want {
+			return fmt.Errorf("the inbox has %+v, want %+v", stored, want)
+		}
+		if committed := p.topic.Committed(t, p.topic.Name); committed != offset {
+			return fmt.Errorf("the offset is %d, want %d", committed, offset)
+		}
+		return nil
+	}, testutil.Every(20*time.Millisecond))
 
-	require.NoError(t, errors.Join(r.Close(), <-stopped, subscriber.Close(), db.Close()))
+	stop()
+	require.NoError(t, errors.Join(subscriber.Close(), db.Close()))
 	p.db.MustExec("DELETE FROM inbox_schema_routers") // saves the wait for the heartbeat to expire
 }
 

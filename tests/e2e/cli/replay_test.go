@@ -67,9 +67,7 @@ func replayDeadLetter(t *testing.T, tool cli, db *sqlx.DB, d dialect.Dialect) {
 		}
 		return fixture.Effect(msg, consumer)
 	})
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, stopped)
+	stop := testutil.Run(t, r)
 	require.NoError(t, broker.Publish("orders", fixture.Delivery(t.Context(), 0)))
 
 	type list struct {
@@ -80,10 +78,10 @@ func replayDeadLetter(t *testing.T, tool cli, db *sqlx.DB, d dialect.Dialect) {
 		}
 	}
 	var dead list
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "the dead message in the list", 1, func() int {
 		tool.json(t, &dead, "inbox", "list", "--consumer", consumer, "--error", "rate is missing")
-		return len(dead.Messages) == 1
-	}, fixture.Timeout, 200*time.Millisecond)
+		return len(dead.Messages)
+	}, testutil.Every(200*time.Millisecond))
 	require.Equal(t, fixture.ID(0), dead.Messages[0].MessageID)
 	var stats struct {
 		Inbox []struct {
@@ -107,13 +105,14 @@ func replayDeadLetter(t *testing.T, tool cli, db *sqlx.DB, d dialect.Dialect) {
 	var changed struct{ Asked, Changed int }
 	tool.json(t, &changed, "inbox", "replay", "--yes", fmt.Sprint(dead.Messages[0].Seq))
 	require.Equal(t, 1, changed.Changed)
-	require.Eventually(t, func() bool { return fixture.Effects(t, db, consumer) == 1 }, fixture.Timeout, 20*time.Millisecond)
+	testutil.EventuallyEqual(t, "the effect of the replayed message", 1, func() int {
+		return fixture.Effects(t, db, consumer)
+	})
 	dead = list{}
 	tool.json(t, &dead, "inbox", "list")
 	require.Empty(t, dead.Messages)
 
-	require.NoError(t, r.Close())
-	require.NoError(t, <-stopped)
+	stop()
 	require.NoError(t, broker.Close())
 	fixture.RequireOnce(t, db, consumer, 1)
 }

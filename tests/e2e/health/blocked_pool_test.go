@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -34,7 +35,7 @@ func TestA25_ApplicationMayFillThePool(t *testing.T) {
 	require.NoError(t, backend.Of(s.work).Monitor().Err())
 	require.NoError(t, joined.Commit())
 	require.NoError(t, backfill.Close())
-	require.NoError(t, receive(t, waiter))
+	require.NoError(t, testutil.Receive(t, "the call that waits for a connection", waiter, patiently))
 }
 
 func TestA25_PoolWithoutAUsableConnectionFailsReadiness(t *testing.T) {

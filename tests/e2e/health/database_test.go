@@ -19,6 +19,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
@@ -70,7 +71,7 @@ func busyRouter(t *testing.T, b uow.Beginner, d dialect.Dialect) (r *router.Rout
 	t.Cleanup(release)
 
 	require.NoError(t, broker.Publish("orders", message.NewMessage("1", []byte("{}"))))
-	receive(t, entered)
+	testutil.Receive(t, "the handler's start", entered, patiently)
 	return r, release
 }
 

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -100,7 +102,7 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 			go func() { ended <- r.Run(ctx) }()
 
 			if cause == "unavailable database" {
-				receive(t, r.Running())
+				testutil.AwaitRunning(t, r, ended)
 				require.NoError(t, db.Close())
 			}
 
@@ -108,9 +110,14 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 				require.NoError(t, publisher.Publish(queue, message.NewMessage(strconv.Itoa(i), []byte("payment"))))
 			}
 
-			require.Eventually(t, func() bool { return ready() < sent }, wait, 10*time.Millisecond)
+			testutil.EventuallyNoError(t, "the first delivery", func() error {
+				if waiting := ready(); waiting >= sent {
+					return fmt.Errorf("%d messages are still in the queue", waiting)
+				}
+				return nil
+			}, patiently, testutil.Every(10*time.Millisecond))
 			cancel()
-			_ = receive(t, ended)
+			_ = testutil.Receive(t, "the router's end", ended, patiently)
 
 			require.EventuallyWithT(t, func(c *assert.CollectT) {
 				var kept int

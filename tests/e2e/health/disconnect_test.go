@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -77,17 +78,16 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 				})
 			}
 
-			ended := make(chan error, 1)
-			go func() { ended <- r.Run(context.Background()) }()
-			receive(t, r.Running())
+			running, err := testutil.Start(context.Background(), r)
+			require.NoError(t, err)
 			q.publish(t, c.handlers)
 
 			for range c.handlers {
-				receive(t, arrived)
+				testutil.Receive(t, "a handler's start", arrived, patiently)
 			}
 
 			require.NoError(t, r.Close())
-			_ = receive(t, ended)
+			_ = running.Wait()
 			q.requireReady(t, c.handlers)
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -83,9 +84,9 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 
 	run(t, r)
 	s.accept(t, "statement")
-	receive(t, entered)
+	testutil.Receive(t, "the handler of the accepted message", entered, patiently)
 	require.NoError(t, broker.Publish("jobs", message.NewMessage("commit", []byte("{}"))))
-	receive(t, entered)
+	testutil.Receive(t, "the handler of the broker's message", entered, patiently)
 
 	began := time.Now()
 	s.proxy.abandon(true)
@@ -98,7 +99,7 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 	}
 
 	require.NoError(t, r.Live())
-	receive(t, published).Ack()
+	testutil.Receive(t, "the published message", published, patiently).Ack()
 	t.Logf("a new message was handled and published after %s", time.Since(began))
 	s.awaitCount(t, "SELECT count(DISTINCT id) FROM effects", 3)
 	t.Logf("the interrupted messages were handled after %s", time.Since(began))
@@ -119,14 +120,14 @@ func TestA19_HalfOpenConnectionsOfAnIdleSubscriber(t *testing.T) {
 		messages, err := subscriber.Subscribe(t.Context(), "jobs")
 		require.NoError(t, err)
 		s.accept(t, "before")
-		before := receive(t, messages)
+		before := testutil.Receive(t, "the message from before the outage", messages, patiently)
 
 		began := time.Now()
 		s.proxy.abandon(true)
 		s.accept(t, "after")
 
 		for id := ""; id != "after"; { // without the inbox middleware, a message can be delivered twice
-			msg := receive(t, messages)
+			msg := testutil.Receive(t, "the message from after the outage", messages, patiently)
 			id = msg.UUID
 			msg.Ack()
 		}
@@ -169,11 +170,13 @@ func TestA19_HalfOpenConnectionsUnderLoad(t *testing.T) {
 		})
 
 		run(t, r)
-		began := receive(t, abandoned)
-		require.Eventually(t, func() bool { return len(resumed) > 0 || r.Ready(t.Context()) != nil }, wait, halfopen.Interval/5)
+		began := testutil.Receive(t, "the loss of the connections", abandoned, patiently)
+		testutil.Eventually(t, "readiness to fail or work to resume", func() bool {
+			return len(resumed) > 0 || r.Ready(t.Context()) != nil
+		}, patiently, testutil.Every(halfopen.Interval/5))
 
 		t.Logf("readiness failed or work resumed after %s", time.Since(began))
-		t.Logf("work resumed after %s", receive(t, resumed).Sub(began))
+		t.Logf("work resumed after %s", testutil.Receive(t, "work to resume", resumed, patiently).Sub(began))
 		s.awaitCount(t, "SELECT count(DISTINCT id) FROM effects", messages)
 		t.Logf("all messages were handled after %s", time.Since(began))
 		require.NoError(t, r.Live())
@@ -186,7 +189,7 @@ func TestA19_HalfOpenConnectionsUnderLoad(t *testing.T) {
 func inBackground(t *testing.T, call func() error) error {
 	result := make(chan error, 1)
 	go func() { result <- call() }()
-	return receive(t, result)
+	return testutil.Receive(t, "the result of the call", result, patiently)
 }
 
 func TestA19_HalfOpenCommitHasAnUnknownOutcome(t *testing.T) {
@@ -275,10 +278,12 @@ func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	s.proxy.abandon(true)
 
 	db.SetConnMaxLifetime(time.Millisecond)
-	require.Eventually(t, func() bool { return db.Stats().Idle == 0 }, wait, 10*time.Millisecond)
+	testutil.EventuallyEqual(t, "the expiry of the idle connections", 0, func() int {
+		return db.Stats().Idle
+	}, patiently)
 
 	require.NoError(t, inBackground(t, func() error { return s.exec(t.Context(), "SELECT 1") }))
-	require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, wait, 10*time.Millisecond)
+	testutil.EventuallyEqual(t, "the release of every connection", 0, func() int { return db.Stats().InUse }, patiently)
 }
 
 func TestA19_DirectCommitReleasesTheConnection(t *testing.T) {

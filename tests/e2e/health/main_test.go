@@ -2,14 +2,16 @@
 package health
 
 import (
-	"context"
 	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -18,6 +20,9 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 const wait = 2 * time.Minute
 
+// patiently extends a wait, because the tests restart servers and let timeouts expire.
+var patiently = testutil.Within(wait)
+
 func open(t *testing.T, driver, dsn string) *sql.DB {
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
@@ -25,43 +30,29 @@ func open(t *testing.T, driver, dsn string) *sql.DB {
 	return db
 }
 
-// run starts r, and closes it when the test ends.
+// run starts r and waits until it is ready. The router is closed when the test ends.
 func run(t *testing.T, r *router.Router) {
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-
-	select {
-	case <-r.Running():
-	case err := <-result:
-		require.NoError(t, err, "the router did not start")
-	}
-
-	t.Cleanup(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-result)
-	})
-
+	t.Helper()
+	testutil.Run(t, r)
 	awaitReady(t, r)
 }
 
 func awaitReady(t *testing.T, r *router.Router) {
 	t.Helper()
-	require.EventuallyWithT(t, func(c *assert.CollectT) { assert.NoError(c, r.Ready(t.Context())) }, wait, 20*time.Millisecond)
+	testutil.EventuallyNoError(t, "the router to be ready", func() error { return r.Ready(t.Context()) }, patiently)
 }
 
 func awaitNotReady(t *testing.T, r *router.Router, cause string) {
 	t.Helper()
-	require.EventuallyWithT(t, func(c *assert.CollectT) { assert.ErrorContains(c, r.Ready(t.Context()), cause) }, wait, 20*time.Millisecond)
+	testutil.EventuallyNoError(t, fmt.Sprintf("Ready to report %q", cause), func() error {
+		err := r.Ready(t.Context())
+		if err == nil {
+			return errors.New("the router is ready")
+		}
+		if !strings.Contains(err.Error(), cause) {
+			return err
+		}
+		return nil
+	}, patiently)
 	require.NoError(t, r.Live())
-}
-
-func receive[T any](t *testing.T, from <-chan T) T {
-	t.Helper()
-	select {
-	case v := <-from:
-		return v
-	case <-time.After(wait):
-		require.FailNow(t, "timed out")
-		panic("unreachable")
-	}
 }

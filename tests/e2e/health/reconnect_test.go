@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -31,8 +32,10 @@ func newReconnectingSubscriber(t *testing.T, cfg wmamqp.Config) *wmamqp.Subscrib
 	require.NoError(t, err)
 
 	t.Cleanup(func() {
-		require.Eventually(t, subscriber.Closed, wait, 10*time.Millisecond, "the router did not close the subscriber")
-		require.Eventually(t, func() bool { return log.Has("debug", "Stopping handleConnectionClose") }, wait, 10*time.Millisecond)
+		testutil.Eventually(t, "the router to close the subscriber", subscriber.Closed, patiently, testutil.Showing(log.String))
+		testutil.Eventually(t, "the end of the subscriber's reconnect loop", func() bool {
+			return log.Has("debug", "Stopping handleConnectionClose")
+		}, patiently, testutil.Showing(log.String))
 		_ = subscriber.Connection().Close() // usually closed already
 	})
 
@@ -71,11 +74,11 @@ func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 	r.AddConsumerHandler("billing", "reconnect_"+watermill.NewULID(), interrupted{subscriber, cancel, redialing}, func(*message.Message) error { return nil })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
-	require.Eventually(t, subscriber.Closed, wait, time.Millisecond)
+	testutil.Eventually(t, "the router to close the subscriber", subscriber.Closed, patiently, testutil.Every(time.Millisecond))
 
 	close(proceed)
 
-	require.NoError(t, receive(t, ended))
+	require.NoError(t, testutil.Receive(t, "the router's end", ended, patiently))
 	require.NotSame(t, first, subscriber.Connection(), "Run returned while the subscriber was reconnecting")
 	assert.True(t, subscriber.Connection().IsClosed() || dials.Load() > 2, "the new connection is still open")
 }

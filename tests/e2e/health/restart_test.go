@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -86,11 +87,13 @@ func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 
 		roundTrips = append(roundTrips, func(id string) {
 			// The pool can still hold connections that the restart has closed.
-			require.EventuallyWithT(t, func(c *assert.CollectT) {
+			testutil.EventuallyNoError(t, "a successful append", func() error {
 				_, err := outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: name, Message: message.NewMessage(id, []byte("{}"))})
-				assert.NoError(c, err)
-			}, wait, 20*time.Millisecond)
-			for receive(t, handled) != id { // a restart can interrupt the previous message's commit
+				return err
+			}, patiently)
+
+			// A restart can interrupt the previous message's commit.
+			for testutil.Receive(t, "the handled message", handled, patiently) != id {
 			}
 		})
 	}

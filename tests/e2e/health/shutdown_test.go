@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -64,7 +65,7 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 
 	var running []context.Context
 	for range workers + 1 {
-		running = append(running, receive(t, started))
+		running = append(running, testutil.Receive(t, "a handler's start", started, patiently))
 	}
 
 	began := time.Now()
@@ -81,7 +82,7 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 	}))
 
 	for range accepted { // although each message has only one attempt
-		receive(t, started)
+		testutil.Receive(t, "a handler's start on the next router", started, patiently)
 	}
 }
 
@@ -114,7 +115,7 @@ func TestA20_JoinableCommitsAnAckBeforeTheInterrupt(t *testing.T) {
 		require.NoError(t, err)
 
 		runtime.Gosched() // a blocked sender often resumes only after the cancellation
-		receive(t, messages).Ack()
+		testutil.Receive(t, "a delivery", messages, patiently).Ack()
 		cancel()
 		require.NoError(t, subscriber.Close())
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
@@ -65,7 +66,7 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 				}))
 			})
 
-			receive(t, began)
+			testutil.Receive(t, "the start of the slow work", began, patiently)
 		}
 
 		running.Wait()

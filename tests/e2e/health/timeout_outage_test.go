@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	connhealth "github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -55,14 +57,9 @@ func TestA19_TimeoutDuringAnOutageUsesNoAttempt(t *testing.T) {
 				firstRun.Do(func() { freezeUntilAfter(msg.Context()) })
 				return pool.Effect(msg.Context(), "billing", msg.UUID)
 			})
-			ended := make(chan error, 1)
-			go func() { ended <- r.Run(context.Background()) }()
-			t.Cleanup(func() {
-				require.NoError(t, r.Close())
-				require.NoError(t, <-ended)
-			})
+			testutil.Run(t, r)
 
-			receive(t, thawed)
+			testutil.Receive(t, "the end of the outage", thawed, patiently)
 
 			fixture.AwaitEffects(t, db, "billing", 1)
 			fixture.RequireRows(t, db, "inbox_stored", 0)
@@ -92,10 +89,16 @@ func TestB6_TimeoutCountsWhileNewConnectionsAreRejected(t *testing.T) {
 	})
 	run(t, r)
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the dead message", func() error {
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-		return err == nil && len(dead) == 1
-	}, wait, 50*time.Millisecond)
+		if err != nil {
+			return err
+		}
+		if len(dead) != 1 {
+			return fmt.Errorf("%d messages are dead", len(dead))
+		}
+		return nil
+	}, patiently)
 }
 
 // keepOpen leaves n idle connections in the pool.

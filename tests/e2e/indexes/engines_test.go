@@ -76,11 +76,10 @@ func engineWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []wat
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(ctx) }()
-	testutil.AwaitRunning(t, r, ended)
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
 	cancel()
-	require.NoError(t, <-ended)
+	require.NoError(t, running.Wait())
 
 	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {
 		require.NotEqual(t, "database_settings_check_failed", line.Fields["event"])

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
@@ -175,7 +175,7 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		built := make(chan error, 1)
 		go func() { built <- migrate.BuildIndexes(ctx, db, d.dialect) }()
-		require.Eventually(t, waiting, time.Minute, 5*time.Millisecond)
+		testutil.Eventually(t, "the index build to wait for the transaction", waiting)
 
 		execute(t, service, fmt.Sprintf(insert, 2, due))
 		interrupt()

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
@@ -118,7 +119,7 @@ func TestThrottleBuildsOnlineAndResumes(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	built := make(chan error, 1)
 	go func() { built <- migrate.Throttle(ctx, db, d) }()
-	require.Eventually(t, func() bool { return waits(t, db) }, time.Minute, 5*time.Millisecond)
+	testutil.Eventually(t, "the index build to wait for the transaction", func() bool { return waits(t, db) })
 
 	execute(t, db, `DELETE FROM inbox_stored`) // writes are not blocked
 	interrupt()

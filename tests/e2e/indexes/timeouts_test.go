@@ -5,13 +5,13 @@ import (
 	"database/sql"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
@@ -62,9 +62,9 @@ func build(ctx context.Context, db *sql.DB, d dialect.Dialect) <-chan error {
 // awaitQuery waits until condition holds for a session of the database. It fails if the build ends first.
 func awaitQuery(t *testing.T, admin *sql.DB, built <-chan error, condition string) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "a session with "+condition, func() bool {
 		return len(built) > 0 || read(t, admin, `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND `+condition) != "0"
-	}, time.Minute, 20*time.Millisecond)
+	})
 	if len(built) > 0 {
 		t.Fatalf("the build ended early: %v", <-built)
 	}
@@ -190,9 +190,9 @@ func TestD3_MySQLBuildOutlastsTheSessionsTimeouts(t *testing.T) {
 			// The lock wait stands for a slow build.
 			backup := report(t, admin, `SELECT count(*) FROM inbox_stored`)
 			built := build(t.Context(), db, dialect.MySQL)
-			require.Eventually(t, func() bool {
+			testutil.Eventually(t, "the index build to end or to run for 600 ms", func() bool {
 				return len(built) > 0 || read(t, admin, `SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND info LIKE 'CREATE INDEX%' AND time_ms > 600`) != "0"
-			}, time.Minute, 5*time.Millisecond)
+			})
 
 			require.NoError(t, backup.Commit())
 

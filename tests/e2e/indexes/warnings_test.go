@@ -34,11 +34,10 @@ func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []wate
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(ctx) }()
-	testutil.AwaitRunning(t, r, ended)
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
 	cancel()
-	require.NoError(t, <-ended)
+	require.NoError(t, running.Wait())
 
 	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {
 		if line.Fields["event"] == "indexes_missing" || line.Fields["check"] == "keys" {

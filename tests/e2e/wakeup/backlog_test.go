@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -179,7 +180,7 @@ func oldestAges(t *testing.T, store *inboxstore.Store) map[string]time.Duration 
 	defer store.Observe(sdk.NewMeterProvider(sdk.WithReader(reader)), func() []string { return []string{"idle"} })()
 
 	ages := map[string]time.Duration{}
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "the first values of the gauge", func() bool {
 		var all metricdata.ResourceMetrics
 		if reader.Collect(t.Context(), &all) != nil || len(all.ScopeMetrics) == 0 {
 			return false
@@ -194,7 +195,7 @@ func oldestAges(t *testing.T, store *inboxstore.Store) map[string]time.Duration 
 		}
 
 		return len(ages) > 0
-	}, patience, 5*time.Millisecond)
+	})
 
 	return ages
 }
@@ -250,13 +251,9 @@ func TestC14_AcceptedMessageUnblocksARetryWithoutCountingTheQueue(t *testing.T) 
 		messages, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
 
-		receive := func(id string) (msg *message.Message) {
-			select {
-			case msg = <-messages:
-				require.Equal(t, id, msg.UUID)
-			case <-time.After(patience):
-				require.FailNow(t, "the message was not delivered", id)
-			}
+		receive := func(id string) *message.Message {
+			msg := testutil.Receive(t, "the delivery of "+id, messages)
+			require.Equal(t, id, msg.UUID)
 			return msg
 		}
 

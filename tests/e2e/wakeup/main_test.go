@@ -6,7 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"sync"
+	"fmt"
 	"testing"
 	"time"
 
@@ -30,10 +30,7 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-const (
-	patience = time.Minute
-	never    = 1000 * time.Hour // a poll interval that leaves only notifications
-)
+const never = 1000 * time.Hour // a poll interval that leaves only notifications
 
 // open returns a pool of one connection, which a listener must not take.
 func open(t *testing.T, driverName, dsn string) *sql.DB {
@@ -105,7 +102,7 @@ func countListeners(t *testing.T, db *sql.DB) (n int) {
 
 func awaitListeners(t *testing.T, db *sql.DB, n int) {
 	t.Helper()
-	require.Eventually(t, func() bool { return countListeners(t, db) == n }, patience, 25*time.Millisecond)
+	testutil.EventuallyEqual(t, "the listening sessions", n, func() int { return countListeners(t, db) })
 }
 
 // service is a router with a forwarder and the handler "billing".
@@ -136,35 +133,18 @@ func startService(t *testing.T, work *uow.UnitOfWork, poll time.Duration) *servi
 	r.AddConsumerHandler("billing", "orders", gochannel.NewGoChannel(gochannel.Config{}, nil), func(msg *message.Message) error {
 		return uow.AfterCommit(msg.Context(), func() { s.seen <- msg.UUID })
 	})
-	s.stop = run(t, r)
+	s.stop = testutil.Run(t, r)
 
 	return s
 }
 
-func run(t *testing.T, r *router.Router) (stop func()) {
-	done := make(chan error, 1)
-	go func() { done <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, done)
-
-	stop = sync.OnceFunc(func() {
-		require.NoError(t, r.Close())
-		require.NoError(t, <-done)
-	})
-	t.Cleanup(stop)
-
-	return stop
-}
-
 func (s *service) await(ids ...string) {
 	s.t.Helper()
+
 	var got []string
+	progress := testutil.Showing(func() string { return fmt.Sprintf("want %v, got %v", ids, got) })
 	for range ids {
-		select {
-		case id := <-s.seen:
-			got = append(got, id)
-		case <-time.After(patience):
-			require.FailNow(s.t, "the service was not woken", "want %v, got %v", ids, got)
-		}
+		got = append(got, testutil.Receive(s.t, "the service to wake up", s.seen, progress))
 	}
 
 	require.ElementsMatch(s.t, ids, got)
@@ -174,7 +154,7 @@ func (s *service) await(ids ...string) {
 func (s *service) awaitEvent(event string) (fields watermill.LogFields) {
 	s.t.Helper()
 
-	require.Eventually(s.t, func() bool {
+	testutil.Eventually(s.t, "the event "+event, func() bool {
 		for _, line := range s.log.Captured()[watermill.InfoLogLevel] {
 			fields = line.Fields
 			if fields["event"] == event {
@@ -182,7 +162,7 @@ func (s *service) awaitEvent(event string) (fields watermill.LogFields) {
 			}
 		}
 		return false
-	}, patience, 25*time.Millisecond, "the log lacks %s", event)
+	}, testutil.Showing(func() string { return fmt.Sprint(s.log.Captured()) }))
 
 	return fields
 }

@@ -3,6 +3,7 @@ package wakeup_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -136,8 +137,7 @@ func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 		_, err := write(ctx)
 		cancel()
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return len(tenants) > 0 }, patience, time.Millisecond)
-		require.Equal(t, tenant, <-tenants)
+		require.Equal(t, tenant, testutil.Receive(t, "the notification", tenants))
 	}
 
 	later := envelope("later", "")
@@ -175,13 +175,17 @@ func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 		},
 	} {
 		var ids []string
-		for deadline := time.Now().Add(patience); len(s.seen) == 0; time.Sleep(100 * time.Millisecond) {
-			require.True(t, time.Now().Before(deadline), "the service was not woken")
+		testutil.EventuallyNoError(t, "the service to wake up", func() error {
+			if len(s.seen) > 0 {
+				return nil
+			}
+
 			ids = append(ids, time.Now().Format(time.RFC3339Nano))
 			tx, err := db.BeginTx(ctx, nil)
 			require.NoError(t, err)
 			require.NoError(t, errors.Join(write(tx, ids[len(ids)-1]), tx.Commit()))
-		}
+			return fmt.Errorf("it has seen none of %d messages", len(ids))
+		}, testutil.Every(100*time.Millisecond))
 
 		_, err := db.ExecContext(ctx, `NOTIFY watermill_inbox`)
 		require.NoError(t, err)
@@ -221,8 +225,7 @@ func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
 		}))
 	}
 
-	require.Eventually(t, func() bool { return len(sent) > 0 }, patience, time.Millisecond)
-	require.Equal(t, byte('I'), <-sent, "no transaction is open")
+	require.Equal(t, byte('I'), testutil.Receive(t, "the notification", sent), "no transaction is open")
 	require.Empty(t, sent)
 }
 

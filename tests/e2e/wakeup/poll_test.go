@@ -22,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -65,7 +66,7 @@ func idleRouter(t *testing.T, db *sql.DB, handlers int) (handled chan string, be
 		})
 	}
 
-	run(t, r)
+	testutil.Run(t, r)
 	return handled, begun
 }
 
@@ -184,12 +185,7 @@ func TestC14_QueueThatThePollMissesIsDelivered(t *testing.T) {
 			_, err := other.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope("1", "")})
 			require.NoError(t, err)
 
-			select {
-			case msg := <-messages:
-				msg.Ack()
-			case <-time.After(patience):
-				require.FailNow(t, "the message was not delivered", consumer)
-			}
+			testutil.Receive(t, "the delivery to "+consumer, messages).Ack()
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -45,11 +46,7 @@ func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 	exchange := func(prefix string, n int) {
 		for i := range n {
 			p.accept(envelope(prefix+strconv.Itoa(i), ""))
-			select {
-			case <-seen:
-			case <-time.After(patience):
-				require.FailNow(t, "no replica was woken")
-			}
+			testutil.Receive(t, "a replica to wake up", seen)
 		}
 	}
 
