@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -21,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -105,7 +105,7 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 
 					cancel()
 					require.Error(t, <-built)
-					require.Eventually(t, func() bool { return !waits(t, another) }, time.Minute, time.Millisecond)
+					testutil.Eventually(t, "the end of the canceled build", func() bool { return !waits(t, another) })
 					requireMissing(t, another, d, 2)
 				}
 
@@ -115,7 +115,12 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 				requireMissing(t, another, d, 0) // reporting an index that is being built would get it dropped
 
 				before := handled.Load()
-				require.Eventually(t, func() bool { return handled.Load() > before+100 }, time.Minute, time.Millisecond, "others wait")
+				testutil.EventuallyNoError(t, "more than 100 handled messages during the build", func() error {
+					if n := handled.Load() - before; n <= 100 {
+						return fmt.Errorf("got %d", n)
+					}
+					return nil
+				})
 				require.NoError(t, slow.Commit())
 				require.NoError(t, <-built)
 				requireMissing(t, db, d, 0)
@@ -159,7 +164,7 @@ func waits(t *testing.T, db *sql.DB) bool {
 
 func awaitBuild(t *testing.T, db *sql.DB) {
 	t.Helper()
-	require.Eventually(t, func() bool { return waits(t, db) }, time.Minute, time.Millisecond)
+	testutil.Eventually(t, "an index build that waits for a lock", func() bool { return waits(t, db) })
 }
 
 // BackTo reverts migrations down to version 1, which keeps the tables. It fails if a newer release has

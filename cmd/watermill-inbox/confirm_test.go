@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // At a terminal, a destructive command asks for confirmation and accepts only the full word "yes".
@@ -57,7 +58,9 @@ func TestConfirmEndsWithItsContext(t *testing.T) {
 	done := make(chan int, 1)
 
 	go func() { done <- run(ctx, app, []string{"outbox", "discard", "--all"}) }()
-	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "Type yes") }, wait, wait/3000)
+	testutil.Eventually(t, "the prompt", func() bool {
+		return strings.Contains(stderr.String(), "Type yes")
+	}, testutil.Showing(stderr.String))
 
 	cancel()
 	require.Equal(t, exitUsage, <-done)

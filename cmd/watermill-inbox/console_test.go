@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // serveConsole runs the console command until end is called. args can override --listen.
@@ -26,7 +27,9 @@ func serveConsole(t *testing.T, e environment, args ...string) (address string, 
 	go func() { done <- run(ctx, app, append([]string{"console", "--listen", "127.0.0.1:0"}, args...)) }()
 
 	served := regexp.MustCompile(`http://[^"]+`)
-	require.Eventually(t, func() bool { return served.MatchString(stderr.String()) }, wait, wait/3000)
+	testutil.Eventually(t, "the console's address", func() bool {
+		return served.MatchString(stderr.String())
+	}, testutil.Showing(stderr.String))
 
 	return served.FindString(stderr.String()), func() {
 		t.Helper()

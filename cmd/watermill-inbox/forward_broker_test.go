@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -54,12 +55,16 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 		require.Equal(t, exitOK, <-done)
 	}()
 
-	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "unknown authority") }, wait, wait/3000)
+	testutil.Eventually(t, "the rejection of the certificate", func() bool {
+		return strings.Contains(stderr.String(), "unknown authority")
+	}, testutil.Within(wait), testutil.Showing(stderr.String))
 
 	valid, _ := broker.User.Password()
 	require.NoError(t, os.WriteFile(credentials, []byte("\ufeff"+broker.User.Username()+":"+valid+"\r\n"), 0o600))
 	require.NoError(t, os.Rename(node.CAFile, outdated.CAFile))
-	require.Eventually(t, func() bool { return len(seqs(e.json(t, "outbox", "list", "--state", "published"))) == 1 }, wait, wait/300)
+	testutil.EventuallyEqual(t, "the published message", 1, func() int {
+		return len(seqs(e.json(t, "outbox", "list", "--state", "published")))
+	}, testutil.Within(wait), testutil.Every(100*time.Millisecond), testutil.Showing(stderr.String))
 	require.Regexp(t, `Connected to RabbitMQ.*"broker":"amqps://`+address, stderr.String())
 	require.NotContains(t, stderr.String(), "hunter")
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -52,10 +53,11 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 			require.Equal(t, http.StatusOK, code)
 
 			depth := regexp.MustCompile(`watermill_inbox_outbox_depth\{.*state="dead"\} 2`)
-			require.Eventually(t, func() bool { // a scrape does not wait long for a slow database
-				_, metrics := get("/metrics")
+			var metrics string
+			testutil.Eventually(t, "the metric of the dead messages", func() bool { // a scrape does not wait long for a slow database
+				_, metrics = get("/metrics")
 				return depth.MatchString(metrics)
-			}, wait, wait/1000)
+			}, testutil.Within(wait), testutil.Showing(func() string { return metrics }))
 
 			broker.err = errors.New("10.0.0.1 is away")
 			code, body := get("/readyz")
@@ -97,7 +99,9 @@ func forwardWithoutBroker(t *testing.T, e environment) {
 	app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
 	go func() { done <- run(ctx, app, []string{"forward", "--listen", "127.0.0.1:0"}) }()
-	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "connection refused") }, wait, wait/3000)
+	testutil.Eventually(t, "a failed connection", func() bool {
+		return strings.Contains(stderr.String(), "connection refused")
+	}, testutil.Within(wait), testutil.Showing(stderr.String))
 
 	cancel()
 	require.Equal(t, exitOK, <-done)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -53,7 +53,7 @@ func TestC13_ForwardClaimsOnlyItsTopics(t *testing.T) {
 			return byTopic
 		}
 
-		require.Eventually(t, func() bool { return maps.Equal(want, claimed()) }, wait, wait/3000)
+		testutil.EventuallyEqual(t, "the claims of the selected topics", want, claimed, testutil.Within(wait))
 		cancel()
 		require.Equal(t, exitOK, <-done)
 

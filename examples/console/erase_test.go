@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/stretchr/testify/assert"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/console"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -37,18 +37,22 @@ func TestSuggestedErasureLeavesNoPayload(t *testing.T) {
 	}
 
 	ctx, stop := context.WithCancel(t.Context())
-	closed := make(chan error, 1)
-	go func() { closed <- s.router.Run(ctx) }()
+	defer stop()
+	running, err := testutil.Start(ctx, s.router)
+	require.NoError(t, err)
 
-	assert.Eventually(t, func() bool {
+	assert.NoError(t, testutil.Poll("two stored copies of the tenant's messages", func() error {
 		var copies int
 		err := db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE tenant_id = '' AND message_id IN
 			(SELECT message_id FROM outbox_messages WHERE tenant_id = 'customer-5')`).Scan(&copies)
-		return err == nil && copies >= 2
-	}, time.Minute, 20*time.Millisecond)
+		if err == nil && copies < 2 {
+			return fmt.Errorf("got %d", copies)
+		}
+		return err
+	}))
 
 	stop()
-	require.NoError(t, <-closed)
+	require.NoError(t, running.Wait())
 
 	// The last digit of an order's number is its tenant's.
 	payloads := func(digits string) []string {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -37,14 +39,15 @@ func TestEveryStateIsThere(t *testing.T) {
 		"outbox?state=dead", "outbox?state=scheduled", "outbox?state=published",
 		"inbox?state=pending&consumer=loyalty", // the consumer is paused
 	} {
-		require.Eventually(t, func() bool {
+		var page []byte
+		testutil.Eventually(t, "a row in "+list, func() bool {
 			response, err := http.Get(address + list)
 			require.NoError(t, err)
 			defer response.Body.Close()
-			page, err := io.ReadAll(response.Body)
+			page, err = io.ReadAll(response.Body)
 			require.NoError(t, err)
 			return strings.Contains(string(page), "<tr data-row>")
-		}, time.Minute, 20*time.Millisecond, list)
+		}, testutil.Showing(func() string { return string(page) }))
 	}
 
 	http.DefaultClient.CloseIdleConnections()

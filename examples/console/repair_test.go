@@ -10,8 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // The repairs that the demo suggests work on the orders that it places at startup.
@@ -41,11 +42,14 @@ func TestSuggestedRepairsSucceed(t *testing.T) {
 
 	await := func(want int, rows string) {
 		t.Helper()
-		require.EventuallyWithT(t, func(t *assert.CollectT) {
+		testutil.EventuallyNoError(t, "the rows of "+rows, func() error {
 			var got int
-			require.NoError(t, db.QueryRow("SELECT count(*) FROM "+rows).Scan(&got))
-			require.Equal(t, want, got)
-		}, time.Minute, 20*time.Millisecond, rows)
+			err := db.QueryRow("SELECT count(*) FROM " + rows).Scan(&got)
+			if err == nil && got != want {
+				return fmt.Errorf("got %d, want %d", got, want)
+			}
+			return err
+		})
 	}
 
 	post := func(path string, form url.Values) {

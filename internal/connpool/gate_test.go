@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // fakePool has statistics that a test sets, and records the stalls of its gate.
@@ -261,11 +262,11 @@ func TestGateDoesNotKeepItsPoolAlive(t *testing.T) {
 	require.NotSame(t, p.gate(), newPool(1).gate())
 
 	key := weak.Make(p)
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "the removal of the unreachable pool's gate", func() bool {
 		runtime.GC()
 		_, found := gates.Load(key)
 		return !found
-	}, time.Minute, time.Millisecond)
+	})
 }
 
 func BenchmarkUncontended(b *testing.B) {

@@ -2,6 +2,9 @@ package telemetry
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -10,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // observeSlowly observes a depth of pending, with queries that each take delay.
@@ -101,7 +106,10 @@ func TestC12_SeriesPerTopicAreLimited(t *testing.T) {
 	}
 
 	var all map[string]metricdata.Aggregation
-	require.Eventually(t, func() bool { all = collected(t, reader); return all[Outbox+"paused"] != nil }, time.Minute, time.Millisecond)
+	testutil.Eventually(t, "the gauge of the paused topics", func() bool {
+		all = collected(t, reader)
+		return all[Outbox+"paused"] != nil
+	}, testutil.Showing(func() string { return fmt.Sprint(slices.Sorted(maps.Keys(all))) }))
 
 	for _, point := range all[Outbox+"published"].(metricdata.Sum[int64]).DataPoints {
 		topic, _ := point.Attributes.Value("topic")

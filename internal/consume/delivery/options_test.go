@@ -1,12 +1,14 @@
 package delivery
 
 import (
+	"fmt"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func TestOptionsAreFreedWithTheirMessage(t *testing.T) {
@@ -19,15 +21,18 @@ func TestOptionsAreFreedWithTheirMessage(t *testing.T) {
 		keys = append(keys, msg.Acked(), attachmentOf(literal).messageRef)
 	}
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the release of the options", func() error {
 		runtime.GC()
-		for _, key := range keys {
+		for i, key := range keys {
 			if _, found := attachments.Load(key); found {
-				return false
+				return fmt.Errorf("key %d still has its attachment", i)
 			}
 		}
-		return refKeyCount.Load() == 0
-	}, time.Minute, time.Millisecond)
+		if n := refKeyCount.Load(); n != 0 {
+			return fmt.Errorf("%d reference keys remain", n)
+		}
+		return nil
+	})
 }
 
 func TestNewMessageAtTheSameAddressHasNoOptions(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq/amqpv3"
@@ -78,19 +79,6 @@ func remove(t *testing.T, url string, queues, exchanges []string) {
 	})
 }
 
-func receive(t *testing.T, from <-chan *message.Message) *message.Message {
-	t.Helper()
-
-	select {
-	case msg, open := <-from:
-		require.True(t, open, "closed")
-		return msg
-	case <-time.After(wait):
-		require.FailNow(t, "nothing came")
-		return nil
-	}
-}
-
 // A13, A14: v3 and package rabbitmq declare compatible queues and exchanges, in either order. Each can read the
 // other's messages.
 func TestA13_A14_BesideWatermillAMQPv3(t *testing.T) {
@@ -143,7 +131,7 @@ func TestA13_A14_BesideWatermillAMQPv3(t *testing.T) {
 					in, err := way.to.Subscribe(t.Context(), topic)
 					require.NoError(t, err)
 
-					got := receive(t, in)
+					got := testutil.Receive(t, "the sent message", in, testutil.Within(wait))
 					require.Equal(t, sent.UUID, got.UUID)
 					require.Equal(t, sent.Payload, got.Payload)
 					require.Equal(t, "blue", got.Metadata.Get("tenant"))
@@ -167,7 +155,7 @@ func TestA13_SeveralTopicsHaveOneQueue(t *testing.T) {
 
 	for _, topic := range []string{"orders.placed", "refunds"} {
 		require.NoError(t, ours.Publish(topic, message.NewMessage(topic, nil)))
-		got := receive(t, in)
+		got := testutil.Receive(t, "the routed message", in, testutil.Within(wait))
 		require.Equal(t, topic, got.UUID)
 		got.Ack()
 	}
@@ -188,11 +176,11 @@ func TestA4_MarkOfARedelivery(t *testing.T) {
 	marked := message.NewMessage("m", nil)
 	marked.Metadata.Set(v3.MetadataRedeliveredKey, "true")
 	require.NoError(t, theirs.Publish(topic, marked))
-	first := receive(t, in)
+	first := testutil.Receive(t, "the first delivery", in, testutil.Within(wait))
 	require.False(t, v3.IsMessageRedelivered(first))
 
 	first.Nack()
-	again := receive(t, in)
+	again := testutil.Receive(t, "the redelivery", in, testutil.Within(wait))
 	require.True(t, v3.IsMessageRedelivered(again))
 
 	again.Ack()
@@ -202,7 +190,7 @@ func TestA4_MarkOfARedelivery(t *testing.T) {
 	in, err = theirs.Subscribe(t.Context(), topic)
 	require.NoError(t, err)
 
-	next := receive(t, in)
+	next := testutil.Receive(t, "the next message", in, testutil.Within(wait))
 	require.False(t, v3.IsMessageRedelivered(next))
 
 	next.Ack()

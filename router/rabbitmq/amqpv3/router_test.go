@@ -54,16 +54,13 @@ func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
 		return nil
 	})
 
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
+	stop := testutil.Run(t, r)
 	require.NoError(t, ours.Publish(topic, message.NewMessage("again", nil)))
-	require.Equal(t, "again", receive(t, handled).UUID)
+	require.Equal(t, "again", testutil.Receive(t, "the redelivery", handled, testutil.Within(wait)).UUID)
 
 	require.NoError(t, ours.Publish(topic, message.NewMessage("first", nil)))
-	require.Equal(t, "first", receive(t, handled).UUID)
+	require.Equal(t, "first", testutil.Receive(t, "the second message", handled, testutil.Within(wait)).UUID)
 	require.EqualValues(t, 1, looks.Load())
 
-	require.NoError(t, r.Close())
-	require.NoError(t, <-stopped)
+	stop()
 }

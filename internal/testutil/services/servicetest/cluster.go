@@ -5,10 +5,10 @@ import (
 	"database/sql"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
@@ -60,8 +60,9 @@ func ClusterDSNs(t testing.TB, cluster *services.Cluster) []string {
 	var dsns []string
 	for _, node := range cluster.Nodes {
 		dsn := node.URL + name
-		require.Eventually(t, func() bool { return execMySQL(t, dsn, "DO 1") == nil },
-			time.Minute, 20*time.Millisecond, "the database did not replicate to %s", node.Name())
+		testutil.EventuallyNoError(t, "the database's replication to "+node.Name(), func() error {
+			return execMySQL(t, dsn, "DO 1")
+		})
 		dsns = append(dsns, dsn)
 	}
 
