@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
-	"time"
 
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
@@ -141,7 +140,7 @@ func TestA5_ContextThatEndsWhileWaitingForAConnection(t *testing.T) {
 		waiting, cancel := context.WithCancel(uow.Detach(ctx))
 		result := make(chan error, 1)
 		go func() { result <- work.Do(waiting, insert) }()
-		require.Eventually(t, func() bool { return db.Stats().WaitCount > 0 }, time.Minute, time.Millisecond)
+		testutil.Eventually(t, "a caller that waits for a connection", func() bool { return db.Stats().WaitCount > 0 })
 
 		cancel()
 		err := <-result

@@ -4,9 +4,9 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"testing"
-	"time"
 
 	entdialect "entgo.io/ent/dialect"
 	entsql "entgo.io/ent/dialect/sql"
@@ -17,6 +17,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/entuow"
@@ -52,7 +53,12 @@ func open(t *testing.T, driver, dsn string) *sql.DB {
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		// database/sql releases the connection of a canceled transaction in the background.
-		assert.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		assert.NoError(t, testutil.Poll("the release of all connections", func() error {
+			if n := db.Stats().InUse; n != 0 {
+				return fmt.Errorf("a connection leaked: %d in use", n)
+			}
+			return nil
+		}))
 		require.NoError(t, db.Close())
 	})
 	return db

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
@@ -36,7 +37,12 @@ func open(t *testing.T, connections int) (*pgxpool.Pool, *uow.UnitOfWork) {
 	require.NoError(t, err)
 
 	t.Cleanup(func() {
-		require.Eventually(t, func() bool { return pool.Stat().AcquiredConns() == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		testutil.EventuallyNoError(t, "the release of all connections", func() error {
+			if n := pool.Stat().AcquiredConns(); n != 0 {
+				return fmt.Errorf("a connection leaked: %d in use", n)
+			}
+			return nil
+		})
 		pool.Close()
 	})
 
@@ -280,11 +286,14 @@ func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 		var pid uint32
 		require.NoError(t, pool.QueryRow(t.Context(), `SELECT pg_backend_pid()`).Scan(&pid))
 
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "the end of the pooled session", func() error {
 			var alive bool
 			err := admin.QueryRow(t.Context(), `SELECT pg_terminate_backend($1)`, pid).Scan(&alive)
-			return err == nil && !alive
-		}, time.Minute, 10*time.Millisecond)
+			if alive {
+				return fmt.Errorf("backend %d is still alive", pid)
+			}
+			return err
+		})
 
 		err := work.Do(t.Context(), first)
 		var op *uow.OpError

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
@@ -54,7 +55,9 @@ func TestA16_ConnectionOfAnEndedTransactionIsLeftAlone(t *testing.T) {
 	})
 
 	conn := <-conns
-	require.Eventually(t, func() bool { return log.Has("error", "Handler goes on although its context has ended") }, wait, time.Millisecond)
+	testutil.Eventually(t, "the report of the late handler", func() bool {
+		return log.Has("error", "Handler goes on although its context has ended")
+	}, testutil.Within(wait), testutil.Showing(log.String))
 	require.False(t, conn.IsClosed())
 
 	require.NoError(t, conn.Ping(t.Context()))

@@ -3,6 +3,7 @@ package wmsqlv4_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
@@ -84,13 +86,16 @@ func TestA16_KilledServicesHaveOneEffect(t *testing.T) {
 					break
 				}
 
-				// Wait until enough effects are committed and a write transaction is open.
-				require.Eventually(t, func() bool {
+				// A write transaction is open only for milliseconds.
+				testutil.EventuallyNoError(t, "enough committed effects and an open write transaction", func() error {
 					var enough bool
 					err := s.admin.Get(&enough, `SELECT (SELECT count(*) FROM effects) >= $1 AND EXISTS (SELECT FROM pg_stat_activity
 						WHERE datname = current_database() AND backend_xid IS NOT NULL AND pid <> pg_backend_pid())`, life*messages/(kills+1))
-					return err == nil && enough
-				}, wait, time.Millisecond)
+					if err == nil && !enough {
+						return fmt.Errorf("service %d has not reached that state", life)
+					}
+					return err
+				}, testutil.Within(wait), testutil.Every(time.Millisecond))
 
 				end()
 			}

@@ -2,6 +2,7 @@ package wmsqlv4_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
@@ -74,7 +76,12 @@ func TestA16_LateHandlerDoesNotReachThePgxTransaction(t *testing.T) {
 		return nil
 	})
 
-	assert.Eventually(t, func() bool { return log.Has("error", "Handler goes on although its context has ended") }, wait, time.Millisecond)
+	assert.NoError(t, testutil.Poll("the report of the late handler", func() error {
+		if !log.Has("error", "Handler goes on although its context has ended") {
+			return errors.New("it is not in the log")
+		}
+		return nil
+	}, testutil.Within(wait), testutil.Showing(log.String)))
 	close(again)
 	<-done
 	s.awaitOffset(t, 1, log)
@@ -125,7 +132,7 @@ func TestA16_MiddlewareEndsTheContextOfAJoinedHandler(t *testing.T) {
 				}
 			})
 
-			defer run(t, r)()
+			defer testutil.Run(t, r)()
 			s.awaitOffset(t, 2, log)
 			s.requireOnce(t, 2)
 		})

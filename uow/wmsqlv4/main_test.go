@@ -183,35 +183,20 @@ func (s site) consumeWith(t *testing.T, db wmsql.Beginner, beginner uow.Beginner
 	log = testlog.New()
 	r, err := newRouter(uow.New(beginner, dialect.Postgres), s.topic, subscriber, joiner, handler, log)
 	require.NoError(t, err)
-	return log, run(t, r)
+	return log, testutil.Run(t, r)
 }
 
-func run(t *testing.T, r *router.Router) (stop func()) {
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
-
-	ended := false
-	stop = func() {
-		if !ended {
-			ended = true
-			require.NoError(t, r.Close())
-			require.NoError(t, <-stopped)
-		}
-	}
-	t.Cleanup(stop)
-
-	return stop
-}
-
-// awaitOffset waits until the subscriber has committed offset n.
+// awaitOffset waits until the subscriber has committed offset n. log is nil if the service is another process.
 func (s site) awaitOffset(t *testing.T, n int, log *testlog.Logger) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the subscriber's commit", func() error {
 		var acked int
 		err := s.admin.Get(&acked, `SELECT coalesce(max(offset_acked), 0) FROM watermill_offsets_`+s.topic)
-		return err == nil && acked == n
-	}, 4*wait, 25*time.Millisecond, "%s", log)
+		if err == nil && acked != n {
+			return fmt.Errorf("got offset %d, want %d", acked, n)
+		}
+		return err
+	}, testutil.Within(4*wait), testutil.Showing(func() string { return fmt.Sprint(log) }))
 }
 
 // requireOnce checks that the first n messages have had one effect each, and others none.

@@ -2,6 +2,7 @@ package wmsqlv4_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -44,7 +46,12 @@ func TestA16_PlainRouterEndedWithinAHandler(t *testing.T) {
 							<-handler.Done()
 							return
 						}
-						assert.Eventually(t, func() bool { return router.Err() != nil || log.Has("debug", "Waiting for subscriber to close") }, wait, time.Millisecond)
+						assert.NoError(t, testutil.Poll("the router's shutdown", func() error {
+							if router.Err() == nil && !log.Has("debug", "Waiting for subscriber to close") {
+								return errors.New("the router is neither canceled nor closing")
+							}
+							return nil
+						}, testutil.Within(wait), testutil.Showing(log.String)))
 					})
 
 					<-entered
@@ -57,7 +64,7 @@ func TestA16_PlainRouterEndedWithinAHandler(t *testing.T) {
 					}
 
 					stop = p.run(t, func(context.Context, context.Context, *testlog.Logger) {})
-					require.Eventually(t, func() bool { return p.effects(t) == 4 }, wait, time.Millisecond)
+					testutil.EventuallyEqual(t, "the effects of both messages", 4, func() int { return p.effects(t) }, testutil.Within(wait))
 
 					stop()
 					require.Equal(t, 4, p.effects(t))
@@ -109,12 +116,12 @@ func (p plain) run(t *testing.T, between func(handler, router context.Context, l
 		return effect(msg, tx)
 	})
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(ctx) }()
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
 
 	return func() {
 		require.NoError(t, p.end(r, cancel))
-		require.NoError(t, <-ended)
+		require.NoError(t, running.Wait())
 		cancel()
 		closeDB()
 	}

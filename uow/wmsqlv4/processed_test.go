@@ -10,6 +10,7 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
@@ -58,7 +59,7 @@ func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 			v := s.newService(t, "sql", false)
 			cfg := router.SubscriberConfig{Joiner: wmsqlv4.Joiner, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}}}
 			v.AddConsumerHandler(s.topic, s.topic, router.Configure(v.subscriber, cfg), writeDirectly).AddMiddleware(middlewares...)
-			run(t, v.Router)
+			testutil.Run(t, v.Router)
 
 			s.awaitOffset(t, 1, v.log)
 			s.requireOnce(t, 1)

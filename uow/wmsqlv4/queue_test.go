@@ -1,6 +1,7 @@
 package wmsqlv4_test
 
 import (
+	"fmt"
 	"runtime"
 	"testing"
 	"time"
@@ -8,6 +9,8 @@ import (
 	wmsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // A16: the queue schema of watermill-sql v4.1.2 dequeues a whole batch when any of its messages is acked. With a
@@ -75,10 +78,14 @@ func TestA16_QueueSchema(t *testing.T) {
 				log, _ = s.consume(t, w, queue, deadline, handler)
 			}
 
-			require.Eventually(t, func() bool {
+			testutil.EventuallyNoError(t, "the acks of all messages", func() error {
 				var left int
-				return s.admin.Get(&left, `SELECT count(*) FROM watermill_orders WHERE NOT acked`) == nil && left == 0
-			}, wait, 5*time.Millisecond, "%s", log)
+				err := s.admin.Get(&left, `SELECT count(*) FROM watermill_orders WHERE NOT acked`)
+				if err == nil && left != 0 {
+					return fmt.Errorf("%d are not acked", left)
+				}
+				return err
+			}, testutil.Within(wait), testutil.Showing(log.String))
 
 			s.requireOnce(t, test.want)
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
@@ -62,9 +63,9 @@ func TestA16_JoinerOfAnotherDriver(t *testing.T) {
 				return nil
 			})
 
-			require.Eventually(t, func() bool {
+			testutil.Eventually(t, "the error about the drivers", func() bool {
 				return log.Has("error", "use different database drivers", `consumer \"billing\"`, "sql.Subscriber", "uow.SQLX", "pgxuow.Pool")
-			}, wait, time.Millisecond, "%s", log)
+			}, testutil.Within(wait), testutil.Showing(log.String))
 
 			stop()
 			w := ways[test.subscriber]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -136,7 +138,7 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 				return writeDirectly(msg)
 			})
 
-			run(t, v.Router)
+			testutil.Run(t, v.Router)
 			s.awaitOffset(t, 6, v.log)
 			s.requireOnce(t, 5)
 			require.Equal(t, 1, v.log.Count("error", "joiner_missing", "SubscriberConfig.Joiner"), "%s", v.log)
@@ -191,7 +193,7 @@ func TestA16_HandlerThatCannotJoinStops(t *testing.T) {
 
 			fixed := s.newService(t, c.way, true)
 			fixed.AddConsumerHandler(topic, topic, router.Configure(fixed.subscriber, router.SubscriberConfig{Joiner: wmsqlv4.Joiner}), handle)
-			run(t, fixed.Router)
+			testutil.Run(t, fixed.Router)
 			s.awaitOffset(t, 2, fixed.log)
 			s.requireOnce(t, 2)
 		})
@@ -210,15 +212,18 @@ func TestA16_ChainWithoutJoinerFailsTheDelivery(t *testing.T) {
 	plain := message.NewDefaultRouter(v.log)
 	plain.AddMiddleware(chain...)
 	plain.AddConsumerHandler("billing", s.topic, v.subscriber, writeDirectly)
-	stopped := make(chan error)
-	go func() { stopped <- plain.Run(context.Background()) }()
+	stop := testutil.Run(t, plain)
 
-	// More deliveries than the limit of attempts, which must not apply.
-	assert.Eventually(t, func() bool { return v.log.Count("error", "set Joiner") > middleware.DefaultAttempts }, wait, time.Millisecond)
-	require.NoError(t, plain.Close())
-	require.NoError(t, <-stopped)
+	// The limit of attempts must not apply.
+	assert.NoError(t, testutil.Poll("more failed deliveries than the limit of attempts", func() error {
+		if n := v.log.Count("error", "set Joiner"); n <= middleware.DefaultAttempts {
+			return fmt.Errorf("got %d", n)
+		}
+		return nil
+	}, testutil.Within(wait)))
+	stop()
+
 	var rows int
-
 	require.NoError(t, s.admin.Get(&rows, `SELECT (SELECT count(*) FROM inbox_messages) + (SELECT count(*) FROM effects)`))
 	require.Zero(t, rows)
 }
@@ -239,10 +244,10 @@ func TestA16_StoredMessageHasTheSubscribersKindOfTransaction(t *testing.T) {
 					uow.AfterCommit(msg.Context(), func() { handled <- nil }))
 			})
 
-			run(t, v.Router)
+			testutil.Run(t, v.Router)
 			_, err := v.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: topic, Envelope: outboxstore.Envelope{Topic: topic, Message: message.NewMessage(s.id(0), nil)}})
 			require.NoError(t, err)
-			require.Eventually(t, func() bool { return len(handled) > 0 }, wait, time.Millisecond, "%s", v.log)
+			testutil.Receive(t, "the handler's commit", handled, testutil.Within(wait), testutil.Showing(v.log.String))
 			s.requireOnce(t, 1)
 		})
 	}
@@ -255,7 +260,7 @@ func TestA16_JoinedTransactionBelowTheHandlersIsolation(t *testing.T) {
 	s.publish(t, standardSchema, s.id(0), s.id(1))
 	v := s.newService(t, "sql", false)
 	v.AddConsumerHandler("billing", s.topic, router.Configure(v.subscriber, router.SubscriberConfig{Joiner: wmsqlv4.Joiner, Isolation: sql.LevelSerializable}), writeDirectly)
-	run(t, v.Router)
+	testutil.Run(t, v.Router)
 
 	s.awaitOffset(t, 2, v.log)
 	s.requireOnce(t, 2)
@@ -273,7 +278,7 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 		s.publish(t, standardSchema, s.id(0))
 		v := s.newService(t, "sql", false)
 		v.AddConsumerHandler(s.topic, s.topic, router.Configure(v.subscriber, cfg), writeDirectly).AddMiddleware(m)
-		run(t, v.Router)
+		testutil.Run(t, v.Router)
 		s.awaitOffset(t, 1, v.log)
 		return v
 	}
@@ -365,7 +370,7 @@ func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
 				}
 			})
 
-			run(t, v.Router)
+			testutil.Run(t, v.Router)
 			s.awaitOffset(t, 1, v.log)
 			s.requireOnce(t, 1)
 			require.True(t, bounded.Load(), "the subscriber could commit the writes of a running handler")
@@ -395,7 +400,7 @@ func TestA26_DeadHookOfAJoinedHandlerRunsAtTheSubscribersLevel(t *testing.T) {
 		},
 	}), func(*message.Message) error { return middleware.Permanent(errors.New("declined")) })
 
-	run(t, v.Router)
+	testutil.Run(t, v.Router)
 	s.awaitOffset(t, 1, v.log)
 	require.Equal(t, "repeatable read", <-levels)
 }

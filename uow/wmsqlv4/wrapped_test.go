@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
@@ -49,7 +50,7 @@ func TestA16_TransactionFromAWrapperKeepsEveryWrite(t *testing.T) {
 		return writeInSession(msg)
 	})
 
-	run(t, v.Router)
+	testutil.Run(t, v.Router)
 	s.awaitOffset(t, 3, v.log)
 	s.requireOnce(t, 3)
 }
@@ -89,14 +90,14 @@ func TestA16_WrapperThatCouldHideTheTransactionIsReported(t *testing.T) {
 
 			t.Run("with a Joiner", func(t *testing.T) {
 				v := build(t, true, router.SubscriberConfig{Joiner: wmsqlv4.Joiner})
-				run(t, v.Router)
+				testutil.Run(t, v.Router)
 				s.awaitOffset(t, 1, v.log)
 				s.requireOnce(t, 1)
 			})
 
 			s.publish(t, standardSchema, s.id(1), s.id(2))
 			v := build(t, false, router.SubscriberConfig{})
-			run(t, v.Router)
+			testutil.Run(t, v.Router)
 			s.awaitOffset(t, 3, v.log)
 			require.Equal(t, 1, v.log.Count("error", "event=watermill_sql_wrapped", "Joiner"), "%s", v.log)
 		})

@@ -3,8 +3,8 @@
 package pgx514
 
 import (
+	"errors"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -34,29 +35,25 @@ func TestStrictRouterListensAndHandlesAMessage(t *testing.T) {
 		require.NoError(t, err)
 
 		r.AddNoPublisherHandler("billing", "orders", broker, func(*message.Message) error { return nil })
-		ended := make(chan error, 1)
-		go func() { ended <- r.Run(t.Context()) }()
-
-		select {
-		case <-r.Running():
-		case err := <-ended:
-			require.FailNow(t, "the router did not start", "%v", err)
-		}
+		stop := testutil.Run(t, r)
 
 		await := func(query string) {
-			require.Eventually(t, func() bool {
+			testutil.EventuallyNoError(t, "a row of "+query, func() error {
 				var found bool
-				return db.QueryRow("SELECT EXISTS ("+query+")").Scan(&found) == nil && found
-			}, time.Minute, 10*time.Millisecond, query)
+				err := db.QueryRow("SELECT EXISTS (" + query + ")").Scan(&found)
+				if err == nil && !found {
+					return errors.New("the result is empty")
+				}
+				return err
+			})
 		}
 
 		await("SELECT FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'")
 		_, err = outbox.AppendOwn(t.Context(), outboxstore.FromMessage("orders", message.NewMessage("order-1", []byte("{}"))))
 		require.NoError(t, err)
 		await("SELECT FROM " + dialect.Postgres.Names().Inbox)
-		require.NoError(t, r.Close())
 
-		require.NoError(t, <-ended)
+		stop()
 		require.NotContains(t, log.String(), "notifications_unavailable")
 	})
 }
