@@ -66,10 +66,7 @@ func TestB16_LatePartDoesNotHideAFailure(t *testing.T) {
 		return nil
 	})
 
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, result)
-	t.Cleanup(func() { require.NoError(t, r.Close()) })
+	testutil.Run(t, r)
 
 	s.awaitCommitted(3)
 	require.Equal(t, inboxstore.Stored{Waiting: 2}, s.stored())
@@ -126,7 +123,7 @@ func TestSubscriberAppliesMaxDecompressBatchBytes(t *testing.T) {
 	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: s.Name, Value: make([]byte, 500_000)}).FirstErr())
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxDecompressBatchBytes(100_000)}})
 	messages := s.subscribe(subscriber)
-	s.await(func() bool {
+	s.await("a delivery or a failed fetch", func() bool {
 		select {
 		case <-messages:
 			return true
@@ -158,8 +155,8 @@ func TestB16_FetchesShrinkForCompressedRecords(t *testing.T) {
 
 	messages := s.subscribe(s.native())
 	for range 20 {
-		receive(t, messages).Ack()
+		testutil.Receive(t, "a delivery", messages).Ack()
 	}
 
-	s.await(shrunk.Load)
+	s.await("a smaller fetch", shrunk.Load)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
@@ -45,7 +46,10 @@ func TestB16_MessageIDSeparatesRecordsWithACopiedID(t *testing.T) {
 	})
 
 	s.awaitCommitted(6)
-	s.await(func() bool { s.retryNow(); return len(s.awaitProcessed(5)) == 6 })
+	testutil.EventuallyEqual(t, "the processed messages after the retry", 6, func() int {
+		s.retryNow()
+		return len(s.awaitProcessed(5))
+	}, testutil.Showing(s.log.String))
 	s.Produce(t, derived("a", "pears"), derived("d", "plums"))
 	s.awaitCommitted(8)
 

@@ -3,7 +3,6 @@ package kafka_test
 import (
 	"cmp"
 	"context"
-	"errors"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
@@ -42,11 +42,12 @@ func (s *service) runChain(subscriber message.Subscriber, id func(*message.Messa
 	require.NoError(s.t, err)
 
 	r.AddConsumerHandler("c", s.Name, subscriber, s.recording(succeed)).AddMiddleware(chain...)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(s.t.Context()) }()
-	receive(s.t, r.Running())
+	stopRouter := testutil.Run(s.t, r)
 
-	return func() { require.NoError(s.t, errors.Join(r.Close(), <-result, subscriber.Close())) }
+	return func() {
+		stopRouter()
+		require.NoError(s.t, subscriber.Close())
+	}
 }
 
 func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
@@ -202,7 +203,7 @@ func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 					r.AddConsumerHandler("c", s.Name, withID(s.native(), id), s.recording(succeed))
 				})
 
-				require.NoError(t, receive(t, paused))
+				require.NoError(t, testutil.Receive(t, "the pause", paused))
 				return stop
 			}
 
@@ -212,7 +213,7 @@ func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 			}
 
 			requireUntouched := func(records int64) {
-				s.await(func() bool { return s.lag() == records })
+				s.awaitLag(records)
 				require.Empty(t, s.awaitProcessed(0))
 				require.Zero(t, s.stored())
 			}

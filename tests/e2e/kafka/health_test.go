@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -24,7 +25,9 @@ import (
 
 func (s *service) awaitReady(subscriber *kafka.Subscriber) {
 	s.t.Helper()
-	s.await(func() bool { return subscriber.Ping(s.t.Context()) == nil })
+	testutil.EventuallyNoError(s.t, "the subscriber's readiness", func() error {
+		return subscriber.Ping(s.t.Context())
+	}, testutil.Showing(s.log.String))
 }
 
 // withSilentSeeds returns topic with further addresses, which accept connections and never answer.
@@ -70,12 +73,16 @@ func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
 	p := pubOpen(t, first, kafka.PublisherConfig{Timeout: pubTimeout})
 	s.subscribe(subscriber)
 	s.awaitReady(subscriber)
-	s.await(func() bool { return p.Ping(t.Context()) == nil })
+	testutil.EventuallyNoError(t, "the publisher's readiness", func() error {
+		return p.Ping(t.Context())
+	}, testutil.Showing(s.log.String))
 	first.Fake.Close()
 	second := kafkatest.NewFake(t, 1, kfake.Ports(port), kfake.SeedTopics(1, first.Name))
-	s.await(func() bool { return p.Publish(second.Name, pubMessages("1")...) == nil })
+	testutil.EventuallyNoError(t, "a publish to the second cluster", func() error {
+		return p.Publish(second.Name, pubMessages("1")...)
+	}, testutil.Showing(s.log.String))
 
-	s.await(func() bool {
+	s.await("a group member on the second cluster", func() bool {
 		_ = subscriber.Ping(t.Context()) // notices the outage sooner than the subscriber's own checks
 		group := second.Fake.GroupInfo(s.Name)
 		return group != nil && len(group.Members) > 0
@@ -99,7 +106,7 @@ func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
 
 	first := s.subscriber(kafka.SubscriberConfig{})
 	s.subscribe(first)
-	receive(t, joining)
+	testutil.Receive(t, "the JoinGroup request", joining)
 	err := first.Ping(t.Context())
 	close(admit)
 	require.ErrorContains(t, err, "has not joined its consumer group")
@@ -121,7 +128,12 @@ func TestReadinessNamesAMismatchOfBalancers(t *testing.T) {
 	s.awaitReady(eager)
 	cooperative := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())}})
 	s.subscribe(cooperative)
-	s.await(func() bool { return strings.Contains(fmt.Sprint(cooperative.Ping(t.Context())), "kgo.Balancers") })
+	testutil.EventuallyNoError(t, "a ping error that names the balancers", func() error {
+		if result := fmt.Sprint(cooperative.Ping(t.Context())); !strings.Contains(result, "kgo.Balancers") {
+			return fmt.Errorf("the ping returned %s", result)
+		}
+		return nil
+	}, testutil.Showing(s.log.String))
 	require.NoError(t, eager.Close())
 	s.awaitReady(cooperative)
 }
@@ -135,7 +147,9 @@ func TestB16_ReadinessFailsWhileCommitsKeepFailing(t *testing.T) {
 	subscriber := s.subscriber(kafka.SubscriberConfig{})
 	expect(t, s.subscribe(subscriber), "a1").Ack()
 
-	s.await(func() bool { return errors.Is(subscriber.Ping(t.Context()), kerr.OffsetMetadataTooLarge) })
+	s.await("a ping that reports the failed commits", func() bool {
+		return errors.Is(subscriber.Ping(t.Context()), kerr.OffsetMetadataTooLarge)
+	})
 	require.Greater(t, fault.Hits(), 1, "a single failure is tolerated")
 
 	fault.Remove()
@@ -160,9 +174,9 @@ func TestB16_LagIncludesTheRecordsBehindAnOpenTransaction(t *testing.T) {
 	s.run(s.native(), succeed)
 	require.Equal(t, []string{"a1"}, s.awaitProcessed(1))
 
-	s.await(func() bool { return s.lag() == 3 })
+	s.awaitLag(3)
 	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
 	require.Equal(t, []string{"a1", "b1", "b2"}, s.awaitProcessed(3))
 
-	s.await(func() bool { return s.lag() == 0 })
+	s.awaitLag(0)
 }

@@ -100,7 +100,7 @@ func TestB18_IntakeKeepsRecordsThroughRetryAndReplay(t *testing.T) {
 			s.awaitCommitted(6)
 
 			filter := inboxstore.DeadFilter{Consumer: "c"}
-			s.await(func() bool {
+			s.await("a retrying and a dead message", func() bool {
 				retrying, _ := s.store.ListWaiting(t.Context(), filter)
 				dead, _ := s.store.ListDead(t.Context(), filter)
 				return len(retrying) > 0 && len(dead) > 0

@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -43,7 +44,7 @@ func (s *service) rebalance() {
 		response.ErrorCode = kerr.RebalanceInProgress.Code
 		return response, nil, true
 	})
-	s.await(func() bool { return s.log.Count("info", "kafka_partitions_assigned") > before })
+	s.await("a new assignment", func() bool { return s.log.Count("info", "kafka_partitions_assigned") > before })
 }
 
 func TestB16_FailureFromWatermillKafkaLeavesTheBacklogInKafka(t *testing.T) {
@@ -133,7 +134,9 @@ func TestB16_HeldFailuresDoNotBlockOtherPartitions(t *testing.T) {
 		return nil
 	})
 
-	s.await(func() bool { return s.log.Count("debug", "next_try_in") == 16 })
+	testutil.EventuallyEqual(t, "the logged retries", 16, func() int {
+		return s.log.Count("debug", "next_try_in")
+	}, testutil.Showing(s.log.String))
 	other := keyed("z1")
 	other.Partition = 1
 	s.Produce(t, other)
@@ -214,7 +217,7 @@ func TestB16_FailedOffsetFetchIsRetried(t *testing.T) {
 
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}})
 	s.run(subscriber, succeed)
-	s.await(func() bool { return s.lag() == 0 })
+	s.awaitLag(0)
 	s.send("a1")
 	s.awaitProcessed(1)
 }
@@ -273,7 +276,7 @@ func TestB16_RevocationCountsNoAttempt(t *testing.T) {
 				r.AddConsumerHandler("c", s.Name, router.Configure(subscriber, cfg), func(m *message.Message) error { return handle(m.Context(), []*message.Message{m}) })
 			})
 
-			s.await(started.Load)
+			s.await("the handler's start", started.Load)
 			s.rebalance()
 			s.awaitProcessed(4)
 			require.Zero(t, s.stored())
@@ -295,8 +298,8 @@ func TestB16_RetryKeepsTheValuesOfATransformDecorator(t *testing.T) {
 				return fixture.ErrPlanned
 			})
 
-			require.NotNil(t, receive(t, tenants))
-			require.NotNil(t, receive(t, tenants), "the retry has no tenant")
+			require.NotNil(t, testutil.Receive(t, "the first attempt", tenants))
+			require.NotNil(t, testutil.Receive(t, "the retry", tenants), "the retry has no tenant")
 		})
 	}
 }
@@ -308,7 +311,9 @@ func (s *service) passOtherPartition() {
 	other := keyed("z1")
 	other.Partition = 1
 	s.Produce(s.t, other)
-	s.await(func() bool { return slices.Contains(s.awaitProcessed(0), "z1") && s.Committed(s.t, s.Name) > before })
+	s.await("the processing and commit of z1", func() bool {
+		return slices.Contains(s.awaitProcessed(0), "z1") && s.Committed(s.t, s.Name) > before
+	})
 }
 
 type ownContext struct{ message.Subscriber }
@@ -381,7 +386,7 @@ func TestB16_ChainKeepsTheOrderOfAKey(t *testing.T) {
 
 	messages := s.subscribe(s.native())
 	for range 2 {
-		msg := receive(t, messages)
+		msg := testutil.Receive(t, "a delivery", messages)
 		_, err := handle(msg)
 		require.NoError(t, err)
 		msg.Ack()

@@ -2,7 +2,7 @@
 package kafka_test
 
 import (
-	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -12,7 +12,6 @@ import (
 	wmkafka "github.com/ThreeDotsLabs/watermill-kafka/v3/pkg/kafka"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/rcrowley/go-metrics"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.opentelemetry.io/otel/sdk/metric"
@@ -121,17 +120,7 @@ func (s *service) newRouter(cfg router.Config) *router.Router {
 func (s *service) start(cfg router.Config, add func(*router.Router)) (stop func()) {
 	r := s.newRouter(cfg)
 	add(r)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, result)
-
-	stop = sync.OnceFunc(func() {
-		assert.NoError(s.t, r.Close())
-		assert.NoError(s.t, <-result)
-	})
-	s.t.Cleanup(stop)
-
-	return stop
+	return testutil.Run(s.t, r)
 }
 
 func succeed(*message.Message) error { return nil }
@@ -148,34 +137,47 @@ func (s *service) send(ids ...string) {
 	}
 }
 
-func (s *service) await(condition func() bool) {
+func (s *service) await(what string, condition func() bool) {
 	s.t.Helper()
-	require.Eventually(s.t, condition, fixture.Timeout, 10*time.Millisecond, "%s", s.log)
+	testutil.Eventually(s.t, what, condition, testutil.Showing(s.log.String))
 }
 
 // awaitProcessed waits for n successful handler runs, and returns the IDs of all such runs.
 func (s *service) awaitProcessed(n int) (ids []string) {
 	s.t.Helper()
-	s.await(func() bool {
+	testutil.EventuallyNoError(s.t, fmt.Sprint(n, " processed messages"), func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		ids = slices.Clone(s.processed)
-		return len(ids) >= n
-	})
+		if len(ids) < n {
+			return fmt.Errorf("got %d: %q", len(ids), ids)
+		}
+		return nil
+	}, testutil.Showing(s.log.String))
 	return ids
 }
 
 func (s *service) awaitStored(want inboxstore.Stored) {
 	s.t.Helper()
-	s.await(func() bool {
+	testutil.EventuallyNoError(s.t, "the stored messages", func() error {
 		stored, err := s.store.Stored(s.t.Context(), "c")
-		return err == nil && stored == want
-	})
+		if err == nil && stored != want {
+			return fmt.Errorf("got %+v, want %+v", stored, want)
+		}
+		return err
+	}, testutil.Showing(s.log.String))
 }
 
 func (s *service) awaitCommitted(offset int64) {
 	s.t.Helper()
-	s.await(func() bool { return s.Committed(s.t, s.Name) == offset })
+	testutil.EventuallyEqual(s.t, "the committed offset", offset, func() int64 {
+		return s.Committed(s.t, s.Name)
+	}, testutil.Showing(s.log.String))
+}
+
+func (s *service) awaitLag(records int64) {
+	s.t.Helper()
+	testutil.EventuallyEqual(s.t, "the lag metric", records, s.lag, testutil.Showing(s.log.String))
 }
 
 func (s *service) retryNow() {
@@ -199,19 +201,9 @@ func (s *service) lag() int64 {
 	return -1
 }
 
-func receive[T any](t *testing.T, c <-chan T) (v T) {
-	t.Helper()
-	select {
-	case v = <-c:
-	case <-time.After(fixture.Timeout):
-		require.FailNow(t, "nothing was received")
-	}
-	return v
-}
-
 func expect(t *testing.T, messages <-chan *message.Message, id string) *message.Message {
 	t.Helper()
-	msg := receive(t, messages)
+	msg := testutil.Receive(t, "the delivery of "+id, messages)
 	require.Equal(t, id, msg.UUID)
 	return msg
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
@@ -45,12 +46,12 @@ func TestC15_FailedMessageIsNotRetriedInTheBackground(t *testing.T) {
 				msg.SetContext(ctx)
 			} else {
 				require.Error(t, p.Publish(topic.Name, msg))
-				receive(t, unbuffered)
+				testutil.Receive(t, "the release of the first record", unbuffered)
 			}
 
 			require.Error(t, p.Publish(topic.Name, msg))
 			sent := fault.Hits()
-			receive(t, unbuffered)
+			testutil.Receive(t, "the release of the failed record", unbuffered)
 			require.LessOrEqual(t, fault.Hits(), sent+1, "only a request in flight may still arrive")
 		})
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -261,7 +262,7 @@ func TestC15_UnavailablePartitionFailsOnlyItsMessages(t *testing.T) {
 // pubRetry publishes each message until it succeeds.
 func pubRetry(t *testing.T, p *kafka.Publisher, topic *kafkatest.Topic, ids ...string) {
 	for _, msg := range pubMessages(ids...) {
-		require.Eventually(t, func() bool { return p.Publish(topic.Name, msg) == nil }, time.Minute, 10*time.Millisecond)
+		testutil.EventuallyNoError(t, "the publishing of "+msg.UUID, func() error { return p.Publish(topic.Name, msg) })
 	}
 }
 
@@ -316,7 +317,12 @@ func TestC15_ForwarderSurvivesAnUnavailablePartition(t *testing.T) {
 	fixture.StartForwarder(t, store, p,
 		// A backoff of the whole topic would last for MinRetry.
 		outboxstore.ForwarderConfig{MaxRejections: 1, MinRetry: time.Hour, MaxRetry: time.Hour, MaxPause: 50 * time.Millisecond, Poll: 20 * time.Millisecond})
-	require.Eventually(t, func() bool { return fault.Hits() > 3 }, time.Minute, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "four failed produce requests", func() error {
+		if n := fault.Hits(); n < 4 {
+			return fmt.Errorf("got %d", n)
+		}
+		return nil
+	})
 
 	add("b/1", "b/2")
 	pubRead(t, topic, 3)
@@ -342,9 +348,9 @@ func TestC15_CallsEndDuringAnOutage(t *testing.T) {
 
 			topic := kafkatest.NewFake(t, 1)
 			p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: 200 * time.Millisecond})
-			require.Eventually(t, func() bool {
-				return errors.Join(p.Ping(t.Context()), p.Publish(topic.Name, pubMessages("1")...)) == nil
-			}, time.Minute, 10*time.Millisecond)
+			testutil.EventuallyNoError(t, "a successful ping and publish", func() error {
+				return errors.Join(p.Ping(t.Context()), p.Publish(topic.Name, pubMessages("1")...))
+			})
 
 			begin(topic.Fake)
 			require.ErrorIs(t, p.Publish(topic.Name, pubMessages("a/1", "a/2", "3")...), outboxstore.ErrUnavailable)
@@ -372,11 +378,11 @@ func TestC15_CancellationAndCloseLetOtherMessagesFinish(t *testing.T) {
 	var calls sync.WaitGroup
 
 	calls.Go(func() { errs = p.PublishEach(topic.Name, messages...) })
-	require.Eventually(t, func() bool { return fault.Hits() > 0 }, time.Minute, time.Millisecond)
+	testutil.Eventually(t, "a failed produce request", func() bool { return fault.Hits() > 0 })
 
 	cancel()
 	calls.Go(func() { assert.NoError(t, p.Close()) })
-	require.Eventually(t, func() bool { return errors.Is(p.Ping(t.Context()), kafka.ErrClosed) }, time.Minute, time.Millisecond)
+	testutil.Eventually(t, "the start of Close", func() bool { return errors.Is(p.Ping(t.Context()), kafka.ErrClosed) })
 
 	fault.Remove()
 	calls.Wait()

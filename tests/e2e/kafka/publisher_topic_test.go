@@ -2,16 +2,18 @@ package kafka_test
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
@@ -48,16 +50,16 @@ func TestC15_OnlyTheFirstPublishWaitsForAMissingTopic(t *testing.T) {
 	}
 
 	go publish(ctx)
-	receive(t, unbuffered)
-	receive(t, unbuffered) // the record was sent again
+	testutil.Receive(t, "the release of the record", unbuffered)
+	testutil.Receive(t, "its second release", unbuffered) // the record was sent again
 	cancel()
 
-	err := receive(t, results)
+	err := testutil.Receive(t, "the canceled publish", results)
 	require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
 	require.ErrorIs(t, err, outboxstore.ErrBusy)
 
 	go publish(t.Context())
-	require.ErrorIs(t, receive(t, results), kerr.UnknownTopicOrPartition)
+	require.ErrorIs(t, testutil.Receive(t, "the second publish", results), kerr.UnknownTopicOrPartition)
 
 	topic.Create(t)
 	pubRetry(t, p, topic, "a/1")
@@ -115,9 +117,13 @@ func TestC15_PartitionDoesNotStayStalledAfterAnOutage(t *testing.T) {
 	pubRetry(t, p, topic, "a/0")
 
 	topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: -1})
-	require.EventuallyWithT(t, func(t *assert.CollectT) { // a slow ping looks like an outage
-		assert.ErrorContains(t, p.Publish(topic.Name, pubMessages("a/1")...), "replicas of partition 0, and the producer's quota")
-	}, fixture.Timeout, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "the error of a stalled partition", func() error { // a slow ping looks like an outage
+		result := fmt.Sprint(p.Publish(topic.Name, pubMessages("a/1")...))
+		if !strings.Contains(result, "replicas of partition 0, and the producer's quota") {
+			return fmt.Errorf("the publish returned %s", result)
+		}
+		return nil
+	})
 
 	time.Sleep(5 * timeout)
 

@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
@@ -62,10 +64,13 @@ func (s *observedService) recordCommit(request *kmsg.OffsetCommitRequest) {
 // awaitCommits waits for at least n commits of the partition, and returns all of its commits.
 func (s *observedService) awaitCommits(partition int32, n int) (commits []partitionCommit) {
 	s.t.Helper()
-	s.await(func() bool {
+	testutil.EventuallyNoError(s.t, fmt.Sprintf("%d commits of partition %d", n, partition), func() error {
 		commits = s.commitsOf(partition)
-		return len(commits) >= n
-	})
+		if len(commits) < n {
+			return fmt.Errorf("got %+v", commits)
+		}
+		return nil
+	}, testutil.Showing(s.log.String))
 	return commits
 }
 
@@ -181,7 +186,7 @@ func TestB16_RecommitSkipsALostPartition(t *testing.T) {
 	s.awaitCommits(0, 1)
 
 	s.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ConsumerGroupHeartbeat}, TopLevel: true, Err: kerr.FencedMemberEpoch, Count: -1})
-	receive(t, unacked.Context().Done())
+	testutil.Receive(t, "the cancellation of the unacked message", unacked.Context().Done())
 	beforeLoss := s.commitsOf(0)
 	awaitRecommitInterval(t)
 
@@ -227,9 +232,9 @@ func TestB16_RecommitSkipsAPartitionThatIsLostMeanwhile(t *testing.T) {
 		s.Fake.SleepControl(func() { <-unacked.Context().Done() })
 		return nil, nil, false
 	})
-	s.await(func() bool { return fetches.Load() > earlierFetches })
+	s.await("the OffsetFetch of the next recommit", func() bool { return fetches.Load() > earlierFetches })
 	close(fetchSent)
-	receive(t, unacked.Context().Done())
+	testutil.Receive(t, "the cancellation of the unacked message", unacked.Context().Done())
 	awaitRecommitInterval(t)
 
 	require.Equal(t, beforeLoss, s.commitsOf(0))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -80,7 +81,7 @@ func TestB16_MessageWithoutItsRecordIsNotOvertaken(t *testing.T) {
 	require.NoError(t, err)
 	s.send("a1", "a2")
 	stop := s.run(subscriber, failUntil(new(atomic.Bool)))
-	s.await(func() bool { return s.log.Has("debug", "next_try_in") })
+	s.await("a logged retry", func() bool { return s.log.Has("debug", "next_try_in") })
 	s.send("b1")
 	s.awaitProcessed(1)
 
@@ -152,12 +153,13 @@ func TestB16_RetryHasTheRecordUnchanged(t *testing.T) {
 		return fixture.ErrPlanned
 	})
 
+	next := func() string { return testutil.Receive(t, "a call of the handler", seen) }
 	want := []string{"0 00ff true map[68:00ff]", "1  false map[]", "2  true map[]"}
-	require.ElementsMatch(t, want, []string{receive(t, seen), receive(t, seen), receive(t, seen)})
+	require.ElementsMatch(t, want, []string{next(), next(), next()})
 
 	s.awaitStored(inboxstore.Stored{Waiting: 3})
 	s.retryNow()
-	require.ElementsMatch(t, want, []string{receive(t, seen), receive(t, seen), receive(t, seen)})
+	require.ElementsMatch(t, want, []string{next(), next(), next()})
 }
 
 // brittle cannot decode the message a1 until it is fixed.
@@ -230,15 +232,15 @@ func TestB16_PausedConsumerStaysInTheGroupAndReportsItsLag(t *testing.T) {
 	require.NoError(t, err)
 
 	s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.WithHooks(fetched)}}), succeed)
-	s.await(func() bool { return s.lag() == 0 })
+	s.awaitLag(0)
 	s.send("a1", "a2")
-	s.await(func() bool { return s.lag() == 2 })
+	s.awaitLag(2)
 	require.Zero(t, fetched.Load())
 
 	_, err = s.store.Resume(t.Context(), "c")
 	require.NoError(t, err)
 	require.Equal(t, []string{"a1", "a2"}, s.awaitProcessed(2))
 
-	s.await(func() bool { return s.lag() == 0 })
+	s.awaitLag(0)
 	require.Equal(t, 1, s.log.Count("info", "kafka_partitions_assigned"))
 }

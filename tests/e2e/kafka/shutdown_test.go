@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
@@ -45,9 +46,9 @@ func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 				}))
 			})
 
-			s.await(func() bool { return s.stableMembers() == 2 })
+			testutil.EventuallyEqual(t, "the members of the stable group", 2, s.stableMembers, testutil.Showing(s.log.String))
 			s.send("a1")
-			receive(t, running)
+			testutil.Receive(t, "the handler's start", running)
 
 			stopped := make(chan struct{})
 
@@ -55,7 +56,7 @@ func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 			assert.Never(t, func() bool { return s.stableMembers() != 2 }, time.Second, 50*time.Millisecond)
 
 			close(release)
-			receive(t, stopped)
+			testutil.Receive(t, "the end of the shutdown", stopped)
 			require.Equal(t, []string{"a1"}, s.processed)
 			require.EqualValues(t, 1, s.Committed(t, s.Name))
 		})

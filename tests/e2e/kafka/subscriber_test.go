@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -85,7 +86,7 @@ func settleBatchMessages(t *testing.T, cfg kafka.SubscriberConfig) {
 	}
 
 	held[99].Ack()
-	receive(t, held[99].Context().Done())
+	testutil.Receive(t, "the cancellation of the acked message", held[99].Context().Done())
 	expect(t, messages, "100").Ack() // it has the same key
 	held[98].Nack()
 
@@ -113,16 +114,16 @@ func TestB16_RevocationCancelsAHandlerThatDoesNotFinish(t *testing.T) {
 	hung := expect(t, first, "a1")
 	second := s.subscriber(cfg)
 	s.subscribe(second)
-	receive(t, hung.Context().Done())
-	s.await(func() bool { return s.log.Count("info", "kafka_partitions_assigned") >= 3 })
+	testutil.Receive(t, "the cancellation of the hung message", hung.Context().Done())
+	s.await("three assignments", func() bool { return s.log.Count("info", "kafka_partitions_assigned") >= 3 })
 	require.NoError(t, second.Close())
 
 	s.send("b1")
 	expect(t, first, "b1").Ack() // a1 waits for its earlier delivery
 	hung.Nack()
 
-	msg := receive(t, first)
-	for ; msg.UUID == "b1"; msg = receive(t, first) { // the second member's departure can repeat it
+	msg := testutil.Receive(t, "a redelivery", first)
+	for ; msg.UUID == "b1"; msg = testutil.Receive(t, "the redelivery of a1", first) { // the second member's departure can repeat it
 		msg.Ack()
 	}
 
@@ -185,7 +186,7 @@ func TestB16_RecreatedTopicIsReadFromTheStartWithNewIDs(t *testing.T) {
 
 	// With this version, a commit names its topic instead of the topic's ID.
 	messages := s.subscribe(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}}))
-	old := receive(t, messages)
+	old := testutil.Receive(t, "the old topic's message", messages)
 	committing := make(chan struct{})
 
 	recreated := make(chan struct{})
@@ -198,13 +199,13 @@ func TestB16_RecreatedTopicIsReadFromTheStartWithNewIDs(t *testing.T) {
 	})
 
 	old.Ack()
-	receive(t, committing)
+	testutil.Receive(t, "the commit request", committing)
 	s.Delete(t)
 	s.Create(t)
 	close(recreated) // the new topic gets the old topic's offset
 	s.Produce(t, record("new"), record("newer"))
 
-	msg := receive(t, messages)
+	msg := testutil.Receive(t, "the new topic's message", messages)
 	require.Equal(t, "new", string(msg.Payload))
 	require.Contains(t, msg.UUID, s.Name+"/0/0/")
 	require.NotEqual(t, old.UUID, msg.UUID)
@@ -228,14 +229,16 @@ func TestB16_PingFollowsTheGroupAndTheBroker(t *testing.T) {
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.RequestRetries(0)}})
 	require.NoError(t, subscriber.Ping(t.Context()))
 	s.subscribe(subscriber)
-	s.await(func() bool { return s.log.Has("error", "kafka_consume_failed", "GROUP_AUTHORIZATION_FAILED") })
+	s.await("the logged authorization failure", func() bool {
+		return s.log.Has("error", "kafka_consume_failed", "GROUP_AUTHORIZATION_FAILED")
+	})
 	require.ErrorIs(t, subscriber.Ping(t.Context()), kerr.GroupAuthorizationFailed)
 
 	allowed.Store(true)
-	s.await(func() bool { return subscriber.Ping(t.Context()) == nil })
+	s.awaitReady(subscriber)
 	s.Fake.Close()
 
-	s.await(func() bool {
+	s.await("a failed ping", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		return subscriber.Ping(ctx) != nil
@@ -292,10 +295,10 @@ func heapBehindHungRecord(t *testing.T, backlog, keys int) (peak float64) {
 	before := heap()
 	subscriber := s.native()
 	messages := s.subscribe(subscriber)
-	hung := receive(t, messages)
+	hung := testutil.Receive(t, "the first delivery", messages)
 
 	for i := range backlog - backlog/keys {
-		receive(t, messages).Ack()
+		testutil.Receive(t, "a delivery of the backlog", messages).Ack()
 		if i%(backlog/5) == 0 {
 			peak = max(peak, heap()-before)
 		}
@@ -352,7 +355,7 @@ func TestStaticMemberConsumesSeveralTopics(t *testing.T) {
 	_, err := subscriber.Subscribe(t.Context(), "other")
 	require.NoError(t, err)
 
-	s.await(func() bool {
+	s.await("two group members", func() bool {
 		group := s.Fake.GroupInfo(s.Name)
 		return group != nil && len(group.Members) == 2
 	})

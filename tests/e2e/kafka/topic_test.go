@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
@@ -43,7 +44,7 @@ func TestB16_SubscriberCreatesAMissingTopicButNotADeletedTopic(t *testing.T) {
 	s.Delete(t)
 	before := requests.Load()
 
-	s.await(func() bool { return requests.Load() >= before+5 })
+	s.await("five requests after the deletion", func() bool { return requests.Load() >= before+5 })
 	require.ErrorIs(t, subscriber.Ping(t.Context()), kerr.UnknownTopicOrPartition)
 
 	s.Create(t) // fails if the topic exists
@@ -74,7 +75,7 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 			s.send("a1", "a2")
 			s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(c.versions)}}), succeed)
 			s.awaitProcessed(2)
-			s.await(func() bool { return fault.Hits() > 0 })
+			s.await("a failed commit", func() bool { return fault.Hits() > 0 })
 
 			if !c.uncommitted {
 				fault.Remove()
@@ -91,7 +92,7 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 				return nil, nil, false
 			})
 
-			receive(t, fetching)
+			testutil.Receive(t, "the fetch request", fetching)
 			s.Delete(t)
 			s.Create(t)
 
@@ -102,9 +103,9 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 
 			s.send(want[2:]...)
 			close(recreated)
-			s.await(func() bool {
-				return slices.Equal(want, slices.Compact(slices.Sorted(slices.Values(s.awaitProcessed(0)))))
-			})
+			testutil.EventuallyEqual(t, "the messages of both topics", want, func() []string {
+				return slices.Compact(slices.Sorted(slices.Values(s.awaitProcessed(0))))
+			}, testutil.Showing(s.log.String))
 			require.True(t, s.log.Has("error", "kafka_topic_deleted"), "%s", s.log)
 			require.Equal(t, 1, s.log.Count("info", "kafka_broker_too_old"))
 
