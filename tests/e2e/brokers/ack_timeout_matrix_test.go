@@ -41,8 +41,8 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 
 		t.Run("without backoff", func(t *testing.T) {
 			s := start(t, router.Retry{MaxAttempts: 3})
-			s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
-			s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+			s.awaitCount("a dead message", 1, func() int { return s.stored(`state = 'dead'`) })
+			s.awaitCount("an empty broker", 0, func() int { return s.left(t, s.subscription) })
 			assert.Equal(t, 3, s.runsOf("slow"))
 		})
 

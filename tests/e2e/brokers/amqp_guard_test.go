@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 )
@@ -71,7 +72,9 @@ func TestAMQPSetupLeavesNoConnection(t *testing.T) {
 		subscriber, err := transports["amqp"].subscriber(s, lateReconnector{log})
 		require.NoError(t, err)
 		require.NoError(t, subscriber.Close())
-		require.Eventually(t, func() bool { return log.Has("debug", "Stopping handleConnectionClose") }, patience, time.Millisecond)
+		testutil.Eventually(t, "the end of the reconnection loop", func() bool {
+			return log.Has("debug", "Stopping handleConnectionClose")
+		}, testutil.Within(patience), testutil.Showing(log.String))
 		require.Equal(t, 1, log.Count("info", "Connected to AMQP"), log.String())
 	}
 }

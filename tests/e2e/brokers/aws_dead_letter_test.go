@@ -3,7 +3,6 @@
 package brokers
 
 import (
-	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -29,11 +29,11 @@ func TestDeadLetterThatSQSWouldAlterStaysInTheInbox(t *testing.T) {
 	source := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, quiet)
 	require.NoError(t, source.Publish("orders", withPayload("\x20\xc8\x21")))
 	r.AddConsumerHandler(billing, "orders", source, func(*message.Message) error { return errPlanned })
-	var running sync.WaitGroup
-	running.Go(func() { assert.NoError(t, r.Run(t.Context())) })
-	t.Cleanup(running.Wait)
+	running, err := testutil.Start(t.Context(), r)
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, running.Wait()) })
 
-	s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
+	s.awaitCount("a dead message", 1, func() int { return s.stored(`state = 'dead'`) })
 	assert.Zero(t, s.left(t, s.subscription))
 	assert.True(t, s.log.Has("error", "the payload is not valid UTF-8"))
 }

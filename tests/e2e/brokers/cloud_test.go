@@ -34,7 +34,7 @@ func TestFailingMessagesDoNotBlockACloudQueue(t *testing.T) {
 		s.publish("bad-1", "bad-2", "good-1", "good-2")
 		s.start()
 		s.awaitHandled(2)
-		s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+		s.awaitCount("an empty broker", 0, func() int { return s.left(t, s.subscription) })
 		assert.Equal(t, 2, s.stored(`state NOT IN ('processed', 'dead')`))
 	}, "sqs", "sqs_fifo", "sns", "pubsub", "pubsub_ordered")
 }
@@ -147,7 +147,7 @@ func TestC6_OversizedCloudMessageFailsAlone(t *testing.T) {
 		s.stage(key, numbered("order", 10)...)
 		s.start()
 		s.awaitHandled(s.staged)
-		s.await("a dead message", func() bool { return s.outbox().Dead == 1 })
+		s.awaitCount("a dead message", 1, func() int { return int(s.outbox().Dead) })
 	}, "sqs", "sqs_fifo", "sns", "pubsub", "pubsub_ordered")
 }
 

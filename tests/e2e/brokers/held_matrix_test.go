@@ -149,7 +149,7 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 		s.start()
 		s.start()
 		s.stage("order", ids[0])
-		s.await("the failure", func() bool { return s.stored(`state <> 'processed'`) == 1 })
+		s.awaitCount("the failure", 1, func() int { return s.stored(`state <> 'processed'`) })
 
 		restart := func() {
 			time.Sleep(2 * ackTimeout)
@@ -248,8 +248,8 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 
 			t.Run(fmt.Sprintf("without backoff, %d replicas", replicas), func(t *testing.T) {
 				s := start(t, router.Retry{MaxAttempts: 3})
-				s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
-				s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+				s.awaitCount("a dead message", 1, func() int { return s.stored(`state = 'dead'`) })
+				s.awaitCount("an empty broker", 0, func() int { return s.left(t, s.subscription) })
 				assert.Empty(t, s.handled(""))
 				if replicas == 1 { // another replica runs a redelivered dead message again, as A4 allows
 					assert.Equal(t, 3, s.runsOf("slow"))
@@ -265,8 +265,8 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 					return
 				}
 
-				s.await("a retrying message", func() bool { return s.stored(`state <> 'processed'`) == 1 })
-				s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+				s.awaitCount("a retrying message", 1, func() int { return s.stored(`state <> 'processed'`) })
+				s.awaitCount("an empty broker", 0, func() int { return s.left(t, s.subscription) })
 				assert.Equal(t, 1, s.runsOf("slow"), "handler runs during the backoff")
 
 				s.retryUntilHandled("slow") // a retry from the inbox has no ack timeout

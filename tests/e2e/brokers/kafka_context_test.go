@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -52,8 +53,8 @@ func TestB12_KafkaRetryKeepsTheContextValues(t *testing.T) {
 	ids := []string{"first", "failing", "blocked"}
 	s.stage("customer-7", ids...)
 	stop := s.start()
-	s.await("two stored messages", func() bool { return s.stored(`state <> 'processed'`) == 2 })
-	s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+	s.awaitCount("two stored messages", 2, func() int { return s.stored(`state <> 'processed'`) })
+	s.awaitCount("an empty broker", 0, func() int { return s.left(t, s.subscription) })
 	stop()
 
 	fixed.Store(true)
@@ -73,15 +74,11 @@ func TestB12_KafkaRetryKeepsTheContextValues(t *testing.T) {
 	require.NoError(t, err)
 
 	for range ids {
-		select {
-		case msg := <-messages:
-			want := recordOf(msg)
-			require.True(t, want.complete)
-			got, _ := seen.Load(msg.UUID)
-			assert.Equal(t, want, got, msg.UUID)
-			msg.Ack()
-		case <-time.After(patience):
-			t.Fatal("no delivery")
-		}
+		msg := testutil.Receive(t, "a delivery", messages, testutil.Within(patience))
+		want := recordOf(msg)
+		require.True(t, want.complete)
+		got, _ := seen.Load(msg.UUID)
+		assert.Equal(t, want, got, msg.UUID)
+		msg.Ack()
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // Without nats.ManualAck, the client acknowledges a message when the subscriber stops waiting for its handler.
@@ -27,11 +29,7 @@ func TestA5_NATSRedeliversAnUnacknowledgedMessage(t *testing.T) {
 	messages, err := subscriber.Subscribe(t.Context(), topic)
 	require.NoError(t, err)
 	for range 2 {
-		select {
-		case msg := <-messages:
-			require.Equal(t, "first", msg.UUID, "the first message was acknowledged without being handled")
-		case <-time.After(patience):
-			t.Fatal("no delivery")
-		}
+		msg := testutil.Receive(t, "a delivery", messages, testutil.Within(patience))
+		require.Equal(t, "first", msg.UUID, "the first message was acknowledged without being handled")
 	}
 }

@@ -44,5 +44,5 @@ func TestB6_JetStreamHandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 	s.await("a dead message or too many runs", func() bool { return s.stored(`state = 'dead'`) == 1 || s.runsOf("slow") > 2 })
 	require.Equal(t, 2, s.runsOf("slow"))
 
-	s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+	s.awaitCount("an empty broker", 0, func() int { return s.left(t, s.subscription) })
 }

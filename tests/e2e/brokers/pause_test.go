@@ -58,7 +58,7 @@ func outlastPause(t *testing.T, s *service) {
 	ids := numbered("order", 10)
 	s.stage("order", ids...)
 	stop := s.start()
-	s.await("an empty outbox", func() bool { return unforwarded(t, s.db) == 0 })
+	s.awaitCount("an empty outbox", 0, func() int { return int(unforwarded(t, s.db)) })
 	time.Sleep(2 * s.ackTimeout)
 	stop()
 	s.start()

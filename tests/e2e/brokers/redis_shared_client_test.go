@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -37,13 +38,13 @@ func TestShutdownWithASharedRedisClient(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(ctx) }()
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
 
 	s.stage("", "order")
 	s.awaitHandled(1)
 	cancel()
 
-	require.NoError(t, <-ended)
+	require.NoError(t, running.Wait())
 	require.True(t, s.log.Has("error", "subscriber_close_failed", "client is closed"), s.recentLog())
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -113,27 +114,23 @@ func (s *service) start() (stop func()) {
 	})
 
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		assert.NoError(s.t, r.Run(ctx))
-		assert.Error(s.t, ctx.Err(), "the router stopped by itself")
-	}()
+	running, err := testutil.Start(ctx, r)
+	require.NoError(s.t, err)
 
 	stop = sync.OnceFunc(func() {
+		select {
+		case <-running.Ended():
+			assert.Fail(s.t, "the router stopped by itself")
+		default:
+		}
+
 		cancel()
-		<-done
+		assert.NoError(s.t, running.Wait())
 		assert.NoError(s.t, publisher.Close())
 		assert.NoError(s.t, db.Close())
 	})
 
 	s.stops = append(s.stops, stop)
-	select {
-	case <-r.Running():
-	case <-done:
-		s.t.FailNow()
-	}
-
 	return stop
 }
 
@@ -217,14 +214,19 @@ func (s *service) stored(condition string) (n int) {
 	return n
 }
 
-// await polls in the test's goroutine, so that done may fail the test.
+// waitOptions add the lost and duplicated effects to a failed wait. Most checks query a broker or the database.
+func (s *service) waitOptions() []testutil.WaitOption {
+	return []testutil.WaitOption{testutil.Within(patience), testutil.Every(50 * time.Millisecond), testutil.Showing(s.result)}
+}
+
 func (s *service) await(what string, done func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			require.FailNow(s.t, "timeout", "waiting for %s; %s", what, s.result())
-		}
-	}
+	testutil.Eventually(s.t, what, done, s.waitOptions()...)
+}
+
+func (s *service) awaitCount(what string, want int, count func() int) {
+	s.t.Helper()
+	testutil.EventuallyEqual(s.t, what, want, count, s.waitOptions()...)
 }
 
 func (s *service) awaitHandled(n int) {
@@ -243,9 +245,9 @@ func (s *service) result() string {
 func (s *service) finish() {
 	s.t.Helper()
 	s.awaitHandled(s.staged)
-	s.await("an empty outbox", func() bool { return unforwarded(s.t, s.db) == 0 })
-	s.await("an empty broker", func() bool { return s.left(s.t, s.subscription) == 0 })
-	s.await("an empty inbox", func() bool { return s.stored(`state <> 'processed'`) == 0 })
+	s.awaitCount("an empty outbox", 0, func() int { return int(unforwarded(s.t, s.db)) })
+	s.awaitCount("an empty broker", 0, func() int { return s.left(s.t, s.subscription) })
+	s.awaitCount("an empty inbox", 0, func() int { return s.stored(`state <> 'processed'`) })
 	s.stopAll()
 	require.Equal(s.t, "double=0 lost=0", s.result())
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	inspect "github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -184,14 +185,10 @@ func TestRouterLogsTheWarningsOfASubscriber(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	go func() {
-		select {
-		case <-r.Running():
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
+	cancel()
 
-	require.NoError(t, r.Run(ctx))
+	require.NoError(t, running.Wait())
 	assert.Equal(t, 1, log.Count("error", noManualAck, billing), log.String())
 }

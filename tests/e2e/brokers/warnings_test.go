@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
@@ -42,18 +43,18 @@ func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {
 	require.NoError(t, publisher.Close())
 
 	(<-messages).Ack()
-	require.Eventually(t, func() bool {
-		return leftInNATS(t, subscription{address: address, topic: "orders_placed", group: billing}) == 0
-	}, patience, 10*time.Millisecond)
+	testutil.EventuallyEqual(t, "an empty consumer", 0, func() int {
+		return leftInNATS(t, subscription{address: address, topic: "orders_placed", group: billing})
+	}, testutil.Within(patience))
 
 	second, _ := subscribe() // simulates another process that keeps running
 	require.NoError(t, first.Close())
 
 	js := jetStream(t, address)
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "the deletion of the consumer", func() bool {
 		_, err := js.ConsumerInfo("orders_placed", billing)
 		return err != nil
-	}, patience, 10*time.Millisecond)
+	}, testutil.Within(patience))
 
 	_, err = js.ConsumerInfo("orders_placed", billing)
 	require.ErrorIs(t, err, nats.ErrConsumerNotFound, "the second process gets nothing any more")
@@ -137,11 +138,11 @@ func TestWarning_SQLQueueLosesWhatItHasReadBehindAMessageThatIsNotAcked(t *testi
 	(<-messages).Ack()
 	assert.Equal(t, "in work", (<-messages).UUID)
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "a queue without unacked messages", 0, func() int {
 		var unacked int
 		require.NoError(t, db.QueryRow(`SELECT count(*) FROM watermill_orders_placed WHERE NOT acked`).Scan(&unacked))
-		return unacked == 0
-	}, patience, 10*time.Millisecond)
+		return unacked
+	}, testutil.Within(patience))
 
 	require.NoError(t, subscriber.Close())
 }

@@ -3,6 +3,7 @@
 package clusters
 
 import (
+	"context"
 	"database/sql"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
@@ -67,10 +69,15 @@ func survivesKill(t *testing.T, cluster *services.Cluster, allWritable bool) {
 		db        *sql.DB
 		statement string
 	}{{nodes[1], "CREATE TABLE IF NOT EXISTS after_kill (id INT PRIMARY KEY)"}, {nodes[2], "SELECT id FROM after_kill"}} {
-		require.EventuallyWithT(t, func(t *assert.CollectT) {
-			_, err := step.db.Exec(step.statement)
-			assert.NoError(t, err)
-		}, 2*time.Minute, 100*time.Millisecond)
+		const failover = 2 * time.Minute
+		testutil.EventuallyNoError(t, "the success of "+step.statement, func() error {
+			// A statement can block while the cluster has no primary.
+			ctx, cancel := context.WithTimeout(t.Context(), failover)
+			defer cancel()
+
+			_, err := step.db.ExecContext(ctx, step.statement)
+			return err
+		}, testutil.Within(failover), testutil.Every(100*time.Millisecond))
 	}
 
 	assert.ErrorContains(t, cluster.Nodes[0].Start(t.Context()), "cannot rejoin")

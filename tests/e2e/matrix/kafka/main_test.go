@@ -3,10 +3,8 @@
 package kafka_test
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -110,17 +108,7 @@ func (s *service) start(e endpoint) replica {
 	r, err := router.New(router.Config{Inbox: s.inbox, EnableOutbox: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}, s.log)
 	require.NoError(s.t, err)
 	r.AddConsumerHandler("billing", s.Name, s.subscriber(e), s.handle)
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, result)
-
-	stop := sync.OnceFunc(func() {
-		assert.NoError(s.t, r.Close())
-		assert.NoError(s.t, <-result)
-	})
-	s.t.Cleanup(stop)
-
-	return replica{r, stop}
+	return replica{r, testutil.Run(s.t, r)}
 }
 
 // keyed returns a message whose ordering key is the first letter of its ID.
@@ -134,30 +122,26 @@ func keyed(id string) *message.Message {
 func (s *service) publish(publisher *kafka.Publisher, ids ...string) {
 	s.t.Helper()
 	for _, id := range ids {
-		s.await(func() error { return publisher.Publish(s.Name, keyed(id)) })
+		s.await("the publishing of "+id, func() error { return publisher.Publish(s.Name, keyed(id)) })
 	}
 }
 
-// await polls until check returns nil.
-func (s *service) await(check func() error) {
+// await polls until check returns nil. Most checks send a request to the broker.
+func (s *service) await(what string, check func() error) {
 	s.t.Helper()
-	err := check()
-	for deadline := time.Now().Add(patience); err != nil && time.Now().Before(deadline); err = check() {
-		time.Sleep(50 * time.Millisecond)
-	}
-	require.NoError(s.t, err)
+	testutil.EventuallyNoError(s.t, what, check, testutil.Within(patience), testutil.Every(50*time.Millisecond))
 }
 
 func (s *service) awaitReady(r replica) {
 	s.t.Helper()
-	s.await(func() error { return r.Ready(s.t.Context()) })
+	s.await("the router's readiness", func() error { return r.Ready(s.t.Context()) })
 }
 
 // awaitHandled waits for n committed handler runs, and returns the IDs of all runs in their order.
 func (s *service) awaitHandled(n int) (ids []string) {
 	s.t.Helper()
 
-	s.await(func() error {
+	s.await("the handled messages", func() error {
 		ids = nil
 		require.NoError(s.t, s.db.Select(&ids, `SELECT id FROM handled ORDER BY position`))
 		if len(ids) < n {
@@ -171,7 +155,7 @@ func (s *service) awaitHandled(n int) (ids []string) {
 
 func (s *service) awaitCommitted(n int) {
 	s.t.Helper()
-	s.await(func() error {
+	s.await("the commits", func() error {
 		if committed := s.Committed(s.t, s.Name); committed < int64(n) {
 			return fmt.Errorf("%d of %d records were committed", committed, n)
 		}

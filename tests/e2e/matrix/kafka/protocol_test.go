@@ -139,7 +139,7 @@ func recreatedTopic(s *service, e endpoint) {
 	s.requireDelivery(s.publisher(e), r)
 
 	s.Delete(s.t)
-	s.await(func() error { return wantError(r.Ready(s.t.Context()), s.Name) })
+	s.await("a readiness error that names the topic", func() error { return wantError(r.Ready(s.t.Context()), s.Name) })
 	s.Create(s.t)
 	s.publish(s.publisher(e), "a4", "a5", "a6", "a7")
 	assert.Equal(s.t, []string{"a1", "a2", "a3", "a4", "a5", "a6", "a7"}, s.awaitHandled(7))
@@ -165,7 +165,7 @@ func (s *service) awaitAssignment(members int) {
 	request := kmsg.NewPtrConsumerGroupDescribeRequest()
 	request.Groups = []string{s.Name}
 
-	s.await(func() error {
+	s.await("a stable group", func() error {
 		response, err := request.RequestWith(s.t.Context(), s.Client)
 		if err != nil {
 			return err
@@ -191,7 +191,7 @@ func (s *service) awaitTopicInCommits() {
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Group = s.Name
 
-	s.await(func() error {
+	s.await("commits that name the cluster and the topic", func() error {
 		response, err := fetch.RequestWith(s.t.Context(), s.Client)
 		require.NoError(s.t, err)
 		require.Len(s.t, response.Topics, 1)

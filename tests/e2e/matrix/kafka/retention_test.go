@@ -36,7 +36,7 @@ func TestB16_QuietPartitionKeepsItsCommit(t *testing.T) {
 
 	// The witness is a group without members. Once its newer commit has expired, the retention has passed.
 	s.commitAsAnotherClient("witness", handledPartition)
-	s.await(func() error {
+	s.await("the expiry of the witness's offset", func() error {
 		if offset := s.Committed(t, "witness"); offset > 0 {
 			return fmt.Errorf("the witness still has the offset %d", offset)
 		}

@@ -118,7 +118,7 @@ func (b secured) newUser(s *service, m mechanism) user {
 	require.NoError(s.t, err)
 	defer client.Close()
 
-	s.await(func() error { return client.Ping(s.t.Context()) })
+	s.await("the new user's login", func() error { return client.Ping(s.t.Context()) })
 	return u
 }
 
@@ -158,7 +158,7 @@ func (u user) grant(acls ...acl) user {
 		describe.Operation = a.operation
 		describe.PermissionType = kmsg.ACLPermissionTypeAllow
 
-		s.await(func() error {
+		s.await("the new ACL", func() error {
 			described, err := describe.RequestWith(s.t.Context(), s.Client)
 			if err == nil && len(described.Resources) == 0 {
 				err = errors.New("the broker does not know the ACL")

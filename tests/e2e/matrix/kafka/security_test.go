@@ -71,7 +71,9 @@ func TestB16_C15_MinimalACLs(t *testing.T) {
 			scenario(t, b, fmt.Sprintf("%s subscriber needs Read on the %s", protocol, name), func(s *service) {
 				u := b.newUser(s, scramSHA256).grant(c.granted...) // Read implies Describe
 				r := s.start(u.with(options...))
-				s.await(func() error { return wantError(r.Ready(s.t.Context()), c.denial.Message) })
+				s.await("a readiness error that names the denial", func() error {
+					return wantError(r.Ready(s.t.Context()), c.denial.Message)
+				})
 				u.grant(c.missing)
 				s.requireDelivery(s.publisher(admin), r)
 				assert.Equal(s.t, protocol, s.groupType())
@@ -103,7 +105,7 @@ func TestB16_C15_MinimalACLs(t *testing.T) {
 		s.Delete(s.t)
 		u := b.newUser(s, scramSHA256).grant(readTopic, readGroup)
 		denied := s.start(u.endpoint)
-		s.await(func() error {
+		s.await("a readiness error about the missing topic", func() error {
 			return wantError(denied.Ready(s.t.Context()), kerr.UnknownTopicOrPartition.Message, kerr.TopicAuthorizationFailed.Message)
 		})
 		denied.stop()
@@ -125,7 +127,7 @@ func scenario(t *testing.T, b secured, name string, run func(*service)) {
 // awaitPublishError publishes until the error names the cause, because a slow broker first causes timeouts.
 func (s *service) awaitPublishError(publisher *kafka.Publisher, cause string) {
 	s.t.Helper()
-	s.await(func() error {
+	s.await("a publish error that names its cause", func() error {
 		err := publisher.Publish(s.Name, keyed("refused"))
 		require.Error(s.t, err)
 		require.NotErrorIs(s.t, err, outboxstore.ErrRejected)

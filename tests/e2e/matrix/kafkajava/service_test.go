@@ -3,7 +3,7 @@
 package kafkajava_test
 
 import (
-	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -77,34 +77,31 @@ func consume(t *testing.T, topic *kafkatest.Topic, failures int) *service {
 		return err
 	})
 
-	result := make(chan error, 1)
-	go func() { result <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, result)
-
-	t.Cleanup(func() {
-		assert.NoError(t, r.Close())
-		assert.NoError(t, <-result)
-	})
-
+	testutil.Run(t, r)
 	return s
 }
 
 // await waits for n calls of the handler, and returns all calls.
 func (s *service) await(t *testing.T, n int) (deliveries []delivery) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, fmt.Sprint(n, " calls of the handler"), func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		deliveries = slices.Clone(s.deliveries)
-		return len(deliveries) >= n
-	}, 2*fixture.Timeout, 10*time.Millisecond, "%s", s.log)
+		if len(deliveries) < n {
+			return fmt.Errorf("got %d", len(deliveries))
+		}
+		return nil
+	}, testutil.Within(2*fixture.Timeout), testutil.Showing(s.log.String))
 	return deliveries
 }
 
 // awaitCommitted waits until the sum of the group's offsets is offsets.
 func (s *service) awaitCommitted(t *testing.T, offsets int64) {
 	t.Helper()
-	require.Eventually(t, func() bool { return s.Committed(t, s.Name) == offsets }, 2*fixture.Timeout, 50*time.Millisecond, "%s", s.log)
+	testutil.EventuallyEqual(t, "the committed offsets", offsets, func() int64 {
+		return s.Committed(t, s.Name)
+	}, testutil.Within(2*fixture.Timeout), testutil.Every(50*time.Millisecond), testutil.Showing(s.log.String))
 }
 
 // awaitEnd waits until the topic has at least the given number of offsets, and the group has committed all of them.

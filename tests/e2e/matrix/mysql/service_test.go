@@ -104,7 +104,19 @@ func (s service) count(t require.TestingT, query string) (n int) {
 // await waits until query returns want.
 func (s service) await(t *testing.T, want int, query string) {
 	t.Helper()
-	require.EventuallyWithT(t, func(t *assert.CollectT) { assert.Equal(t, want, s.count(t, query), query) }, patience, tick)
+
+	testutil.EventuallyNoError(t, "the result of "+query, func() error {
+		// A query can fail or block during a failover.
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+
+		var got int
+		err := s.db.QueryRowContext(ctx, query).Scan(&got)
+		if err == nil && got != want {
+			return fmt.Errorf("got %d, want %d", got, want)
+		}
+		return err
+	}, testutil.Within(patience))
 }
 
 // run starts a router with default retries and a dead-letter topic. The router must still be running
@@ -118,14 +130,17 @@ func (s service) run(t *testing.T, b *broker, cfg router.SubscriberConfig, handl
 	require.NoError(t, err)
 
 	r.AddConsumerHandler("billing", "orders", router.Configure(router.Parallel(b, 4), cfg), handle)
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, ended)
+	running, err := testutil.Start(context.Background(), r)
+	require.NoError(t, err)
 
 	t.Cleanup(func() {
-		assert.Empty(t, ended, "the router stopped")
-		assert.NoError(t, r.Close())
-		assert.NoError(t, <-ended)
+		select {
+		case <-running.Ended():
+			assert.Fail(t, "the router stopped")
+		default:
+		}
+
+		assert.NoError(t, running.Close())
 		if t.Failed() {
 			for _, line := range log.Captured()[watermill.ErrorLogLevel] {
 				t.Log(line.Msg, line.Err)
@@ -170,7 +185,12 @@ func (b *broker) send(n int) {
 
 func (b *broker) awaitAcks(t *testing.T, n int64) {
 	t.Helper()
-	require.EventuallyWithT(t, func(t *assert.CollectT) { assert.GreaterOrEqual(t, b.acked.Load(), n) }, patience, tick)
+	testutil.EventuallyNoError(t, fmt.Sprint(n, " acks"), func() error {
+		if acked := b.acked.Load(); acked < n {
+			return fmt.Errorf("got %d", acked)
+		}
+		return nil
+	}, testutil.Within(patience))
 }
 
 func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {

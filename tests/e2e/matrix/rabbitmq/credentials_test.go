@@ -76,7 +76,9 @@ auth_oauth2.signing_keys.test = %s`, port, copyOf(own.CertFile), copyOf(own.KeyF
 	first := cluster.Nodes[0]
 	connection := wmamqp.ConnectionConfig{AmqpURI: strings.ReplaceAll(strings.Join(cluster.URLs(), ","), "guest:guest", "shop")}
 	awaitLog := func(t *testing.T, log *testlog.Logger, level, text string) {
-		require.Eventually(t, func() bool { return log.Has(level, text) }, recoveryDeadline, 100*time.Millisecond, "%s is not in %s", text, log)
+		testutil.Eventually(t, "the log line "+text, func() bool {
+			return log.Has(level, text)
+		}, testutil.Within(recoveryDeadline), testutil.Showing(log.String))
 	}
 
 	t.Run("rotated password", func(t *testing.T) {

@@ -25,6 +25,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -150,9 +151,20 @@ func queryInt(t *testing.T, db *sql.DB, query string) (n int) {
 	return n
 }
 
+// pollCount waits until query returns want. It returns a timeout as an error, so that the caller can go on to count
+// the lost messages.
+func pollCount(t *testing.T, db *sql.DB, what string, want int, query string) error {
+	return testutil.Poll(what, func() error {
+		if got := queryInt(t, db, query); got != want {
+			return fmt.Errorf("got %d, want %d", got, want)
+		}
+		return nil
+	}, testutil.Within(limitDeadline), testutil.Every(100*time.Millisecond))
+}
+
 // requireCharged waits until each of n messages has had exactly one effect.
 func requireCharged(t *testing.T, db *sql.DB, n int) {
-	assert.Eventually(t, func() bool { return queryInt(t, db, `SELECT count(DISTINCT id) FROM charges`) == n }, limitDeadline, 100*time.Millisecond)
+	assert.NoError(t, pollCount(t, db, "the charged messages", n, `SELECT count(DISTINCT id) FROM charges`))
 	charged := queryInt(t, db, `SELECT count(DISTINCT id) FROM charges`)
 	effects := queryInt(t, db, `SELECT count(*) FROM charges`)
 	t.Logf("sent=%d lost=%d double=%d", n, n-charged, effects-charged)
@@ -191,9 +203,8 @@ func TestA23_CrashLoopLosesNothing(t *testing.T) {
 			b.start(t, nil, charge)
 
 			// B17: a stored message that keeps crashing the process becomes dead, and needs a replay.
-			assert.Eventually(t, func() bool {
-				return queryInt(t, db, `SELECT count(*) FROM (SELECT id FROM charges UNION SELECT message_id FROM inbox_stored WHERE state = 'dead') m`) == messages
-			}, limitDeadline, 100*time.Millisecond)
+			assert.NoError(t, pollCount(t, db, "the charged or dead messages", messages,
+				`SELECT count(*) FROM (SELECT id FROM charges UNION SELECT message_id FROM inbox_stored WHERE state = 'dead') m`))
 
 			if b.InFlight == 1 {
 				require.Zero(t, queryInt(t, db, `SELECT count(*) FROM (SELECT id < lag(id) OVER (ORDER BY n) AS late FROM charges) c WHERE late`), "inversions")
@@ -215,9 +226,8 @@ func TestA23_B6_AttemptsOutlastTheDeliveryLimit(t *testing.T) {
 	db := b.setUp(t)
 	b.publish(t, 1)
 	b.start(t, nil, func(*message.Message) error { return errors.New("declined") })
-	require.Eventually(t, func() bool {
-		return queryInt(t, db, `SELECT count(*) FROM inbox_stored WHERE state = 'dead' AND rejections = 25`) == 1
-	}, limitDeadline, 100*time.Millisecond)
+	require.NoError(t, pollCount(t, db, "a dead message with 25 attempts", 1,
+		`SELECT count(*) FROM inbox_stored WHERE state = 'dead' AND rejections = 25`))
 }
 
 // A19, A23: the channels that are lost during a long database outage do not use up the delivery
@@ -233,7 +243,9 @@ func TestA19_A23_RestartAfterALongDatabaseOutage(t *testing.T) {
 	broker, url := proxytest.NewURL(t, b.URL)
 
 	stop := billing{DSN: dsn, URL: url, Queue: b.Queue, Batch: b.Batch}.start(t, log, charge)
-	require.Eventually(t, func() bool { return log.Has("info", "Handler plan") }, limitDeadline, 10*time.Millisecond)
+	testutil.Eventually(t, "the router's startup", func() bool {
+		return log.Has("info", "Handler plan")
+	}, testutil.Within(limitDeadline), testutil.Showing(log.String))
 
 	database.Cut()
 	b.publish(t, messages)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -92,9 +93,10 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 		return err
 	})
 
-	var running, loading sync.WaitGroup
-	running.Go(func() { assert.NoError(t, r.Run(t.Context())) })
+	running, err := testutil.Start(t.Context(), r)
+	require.NoError(t, err)
 
+	var loading sync.WaitGroup
 	load, stop := context.WithCancel(t.Context())
 	loading.Go(func() {
 		for i := 0; load.Err() == nil; i++ {
@@ -112,7 +114,7 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 	s.stopLoad = func() { stop(); loading.Wait() }
 	t.Cleanup(func() {
 		s.stopLoad()
-		running.Wait()
+		assert.NoError(t, running.Wait())
 		assert.NoError(t, publisher.Close())
 	})
 
@@ -129,7 +131,12 @@ func (s *loadedService) count(t *testing.T, from string) (n int) {
 func (s *loadedService) awaitProgress(t *testing.T) {
 	t.Helper()
 	recent := fmt.Sprint("effects WHERE id::int > ", s.count(t, "sent"))
-	require.Eventually(t, func() bool { return s.count(t, recent) >= 20 }, recoveryDeadline, 100*time.Millisecond)
+	testutil.EventuallyNoError(t, "the effects of 20 new messages", func() error {
+		if n := s.count(t, recent); n < 20 {
+			return fmt.Errorf("got %d", n)
+		}
+		return nil
+	}, testutil.Within(recoveryDeadline), testutil.Every(100*time.Millisecond))
 }
 
 // finish checks that the service works and has handled every message once. It returns the longest
@@ -139,9 +146,14 @@ func (s *loadedService) finish(t *testing.T, name string) time.Duration {
 
 	s.awaitProgress(t)
 	s.stopLoad()
-	require.Eventually(t, func() bool {
-		return s.count(t, "sent WHERE id NOT IN (SELECT id FROM effects)")+s.count(t, "outbox_messages WHERE state <> 'forwarded'") == 0
-	}, recoveryDeadline, 100*time.Millisecond, "messages are lost")
+	testutil.EventuallyNoError(t, "the effects of all messages", func() error {
+		unhandled := s.count(t, "sent WHERE id NOT IN (SELECT id FROM effects)")
+		unforwarded := s.count(t, "outbox_messages WHERE state <> 'forwarded'")
+		if unhandled+unforwarded != 0 {
+			return fmt.Errorf("messages are lost: %d have no effect, and %d are not forwarded", unhandled, unforwarded)
+		}
+		return nil
+	}, testutil.Within(recoveryDeadline), testutil.Every(100*time.Millisecond))
 
 	sent := s.count(t, "sent")
 	require.Equal(t, sent, s.count(t, "effects"), "messages are duplicated")

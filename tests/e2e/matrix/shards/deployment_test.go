@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -52,14 +53,6 @@ func open(t *testing.T, dsn string) *sql.DB {
 func count(t *testing.T, db *sql.DB, from string) (n int) {
 	require.NoError(t, db.QueryRowContext(t.Context(), "SELECT count(*) FROM "+from).Scan(&n))
 	return n
-}
-
-// eventually polls on the test's goroutine, so that condition can use require.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(wait); !condition(); time.Sleep(poll) {
-		require.True(t, time.Now().Before(deadline), "timed out waiting until %s", what)
-	}
 }
 
 // deployment runs the example's program on the shards "a" and "b".
@@ -191,9 +184,13 @@ func (d *deployment) published(tenant string) []string {
 func (d *deployment) awaitCharged(t *testing.T, shard, tenant string) {
 	t.Helper()
 	want := max(1, len(d.published(tenant)))
-	eventually(t, "shard "+shard+" has charged the orders of "+tenant, func() bool {
-		return count(t, d.dbs[shard], "(SELECT DISTINCT order_id FROM charges WHERE tenant = '"+tenant+"') AS orders") >= want
-	})
+	testutil.EventuallyNoError(t, "the charges of "+tenant+" on shard "+shard, func() error {
+		charged := count(t, d.dbs[shard], "(SELECT DISTINCT order_id FROM charges WHERE tenant = '"+tenant+"') AS orders")
+		if charged < want {
+			return fmt.Errorf("got %d of %d", charged, want)
+		}
+		return nil
+	}, testutil.Within(wait), testutil.Every(poll))
 }
 
 func (d *deployment) channel(t *testing.T) *amqp.Channel {
@@ -209,11 +206,14 @@ func (d *deployment) channel(t *testing.T) *amqp.Channel {
 func (d *deployment) awaitEmpty(t *testing.T, queues ...string) {
 	time.Sleep(10 * time.Second) // the broker refreshes the counts every 5 seconds
 	for _, queue := range queues {
-		eventually(t, queue+" is empty", func() bool {
+		testutil.EventuallyNoError(t, "the empty queue "+queue, func() error {
 			out, err := d.cluster.Nodes[0].Ctl(t.Context(), "list_queues", "name", "messages")
 			require.NoError(t, err)
-			return strings.Contains(out, queue+"\t0\n")
-		})
+			if !strings.Contains(out, queue+"\t0\n") {
+				return fmt.Errorf("the broker lists %q", out)
+			}
+			return nil
+		}, testutil.Within(wait), testutil.Every(poll))
 	}
 }
 
@@ -222,7 +222,9 @@ func (d *deployment) verify(t *testing.T, shardOf map[string]string) {
 	d.awaitEmpty(t, "orders_a", "orders_b")
 	charges := map[string]int{}
 	for shard, db := range d.dbs {
-		eventually(t, "the outbox is empty", func() bool { return count(t, db, "outbox_messages WHERE state <> 'forwarded'") == 0 })
+		testutil.EventuallyEqual(t, "an empty outbox", 0, func() int {
+			return count(t, db, "outbox_messages WHERE state <> 'forwarded'")
+		}, testutil.Within(wait), testutil.Every(poll))
 		assert.Zero(t, count(t, db, "inbox_stored"), "retrying or dead messages on shard %s", shard)
 
 		rows, err := db.QueryContext(t.Context(), "SELECT tenant, order_id FROM charges")
@@ -247,12 +249,8 @@ func (d *deployment) verify(t *testing.T, shardOf map[string]string) {
 
 	receipts := map[string]bool{}
 	for range queue.Messages {
-		select {
-		case delivery := <-deliveries:
-			receipts[string(delivery.Body)] = true
-		case <-time.After(wait):
-			require.FailNow(t, "timed out reading the receipts")
-		}
+		delivery := testutil.Receive(t, "a receipt", deliveries, testutil.Within(wait))
+		receipts[string(delivery.Body)] = true
 	}
 
 	var orders, double, lost, noReceipt int

@@ -5,6 +5,7 @@ package shards
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -69,12 +71,22 @@ func TestMovingATenantUnderLoad(t *testing.T) {
 	channel := d.channel(t) // step 2
 	require.NoError(t, channel.QueueBind("orders_b", "acme", "orders", false, nil))
 	overlap := len(d.published("acme")) + 20
-	eventually(t, "orders have reached both queues", func() bool { return len(d.published("acme")) >= overlap })
+	testutil.EventuallyNoError(t, "orders in both queues", func() error {
+		if n := len(d.published("acme")); n < overlap {
+			return fmt.Errorf("%d of %d orders were published", n, overlap)
+		}
+		return nil
+	}, testutil.Within(wait), testutil.Every(poll))
 	require.NoError(t, channel.QueueUnbind("orders_a", "acme", "orders", nil))
 
 	d.awaitEmpty(t, "orders_a") // step 3
 
-	eventually(t, "the source is drained", func() bool { return len(m.unfinished(t)) == 0 }) // step 4
+	testutil.EventuallyNoError(t, "a drained source", func() error { // step 4
+		if unfinished := m.unfinished(t); len(unfinished) > 0 {
+			return fmt.Errorf("unfinished: %q", unfinished)
+		}
+		return nil
+	}, testutil.Within(wait), testutil.Every(poll))
 
 	m.shell(t, `psql "$SOURCE" -c "COPY (SELECT * FROM charges WHERE tenant = 'acme') TO STDOUT" | psql "$TARGET" -c "COPY charges FROM STDIN"`)
 	m.copyInbox(t) // step 5

@@ -57,14 +57,7 @@ func (s *shard) run(t *testing.T, config router.SubscriberConfig, handler messag
 	require.NoError(t, err)
 
 	r.AddHandler("billing", "orders", router.Configure(broker, config), "receipts", nil, handler)
-	stopped := make(chan error, 1)
-	go func() { stopped <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(t, r, stopped)
-
-	t.Cleanup(func() {
-		assert.NoError(t, r.Close())
-		assert.NoError(t, <-stopped)
-	})
+	testutil.Run(t, r)
 
 	return func(msg *message.Message) { require.NoError(t, broker.Publish("orders", msg)) }
 }
@@ -105,7 +98,9 @@ func TestWritingToAnotherShardDuplicatesEffects(t *testing.T) {
 				return nil, err
 			})(order("acme", "1"))
 
-			eventually(t, "the message is processed", func() bool { return count(t, routed.db, "inbox_messages WHERE state = 'p'") == 1 })
+			testutil.EventuallyEqual(t, "the processed message", 1, func() int {
+				return count(t, routed.db, "inbox_messages WHERE state = 'p'")
+			}, testutil.Within(wait), testutil.Every(poll))
 			require.Equal(t, c.charges, count(t, tenant.db, "charges"))
 		})
 	}
