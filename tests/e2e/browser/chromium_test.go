@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/input"
@@ -142,15 +141,12 @@ func (p *person) open(path string) {
 func (p *person) openUntil(path string, parts ...string) (text string) {
 	p.t.Helper()
 
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	testutil.Eventually(p.t, fmt.Sprintf("one of %q on the page %q", parts, path), func() bool {
 		p.open(path)
 		text = p.text()
-		if slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) }) {
-			return text
-		}
-	}
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
+	}, testutil.Within(patience), testutil.Showing(func() string { return text }))
 
-	require.Fail(p.t, "the page does not come to it", "%q: %s", parts, text)
 	return text
 }
 

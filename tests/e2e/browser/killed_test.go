@@ -5,6 +5,7 @@ package browser
 import (
 	"database/sql"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -22,6 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/console"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -66,9 +68,15 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 	p.open("")
 
 	await := func(text string) {
-		for deadline := time.Now().Add(patience); !strings.Contains(p.text(), text); p.leave(chromedp.Sleep(0)) {
-			require.True(t, time.Now().Before(deadline), text)
-		}
+		testutil.EventuallyNoError(t, fmt.Sprintf("%q on the page", text), func() error {
+			shown := p.text()
+			if strings.Contains(shown, text) {
+				return nil
+			}
+
+			p.leave(chromedp.Sleep(0)) // returns when the page has refreshed itself
+			return fmt.Errorf("the page shows %q", shown)
+		}, testutil.Within(patience))
 	}
 
 	await("1 live")
@@ -77,10 +85,14 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "tickets/" + manyConsumers()[26], Envelope: outboxstore.Envelope{Topic: "tickets", Message: message.NewMessage("m", nil)}})
 	require.NoError(t, err)
 
-	require.Eventually(t, func() (ready bool) {
+	testutil.EventuallyNoError(t, "a recorded failure and a recent heartbeat", func() error {
+		var ready bool
 		err := db.QueryRow(`SELECT EXISTS (SELECT FROM inbox_failures, inbox_schema_routers WHERE seen_at > now() - interval '300 ms')`).Scan(&ready)
-		return err == nil && ready
-	}, patience, 50*time.Millisecond)
+		if err == nil && !ready {
+			return errors.New("at least one of them is missing")
+		}
+		return err
+	}, testutil.Within(patience))
 
 	require.NoError(t, service.Process.Kill())
 	killed := time.Now()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -127,9 +128,9 @@ func TestE11_OverviewRefreshesUnlessInUse(t *testing.T) {
 
 	ask[string](p, `document.querySelector("input[name=reason]").value = "typed, and then left"`)
 	ask[string](p, skip)
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "the notice of the paused refresh", func() bool {
 		return strings.Contains(p.text(), "up to 2 min old. Auto-refresh is paused")
-	}, patience, 100*time.Millisecond)
+	}, testutil.Within(patience), testutil.Every(100*time.Millisecond), testutil.Showing(p.text))
 	require.Equal(t, "typed, and then left", ask[string](p, `document.querySelector("input[name=reason]").value`))
 
 	p.leave(chromedp.Func(func(context.Context, *chromedp.Target) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
@@ -92,10 +93,12 @@ func TestA30_B7_E12_OneDependencyFails(t *testing.T) {
 // times out until it returns.
 func (s *service) requireProgressDuringHang(t *testing.T) {
 	defer close(s.mayTimeOut)
-	require.Eventually(t, func() bool { return s.hung.Load() > 0 }, time.Minute, interval, "billing's calls hang")
+	testutil.Eventually(t, "a hanging call of billing", func() bool { return s.hung.Load() > 0 })
 	overlaps := s.overlaps.Load()
 	latest := s.count(t, "SELECT coalesce(max(id::int), 0) FROM effects")
 	s.await(t, (consumers-1)*10, fmt.Sprintf("SELECT count(*) FROM effects WHERE id::int BETWEEN %d AND %d", latest+1, latest+10))
 	// Half of the other consumers' load needs two connections.
-	require.Eventually(t, func() bool { return s.overlaps.Load() > overlaps }, time.Minute, interval, "the other consumers run concurrently")
+	testutil.Eventually(t, "concurrent calls of the other consumers", func() bool {
+		return s.overlaps.Load() > overlaps
+	})
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -94,17 +95,8 @@ func startService(t *testing.T) *service {
 		r.AddConsumerHandler(consumerName(i), s.prefix+consumerName(i), subscriber, s.handler(consumerName(i)))
 	}
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(context.Background()) }()
-	s.stop = sync.OnceFunc(func() { assert.NoError(t, errors.Join(r.Close(), <-ended)) })
+	s.stop = testutil.Run(t, r)
 
-	select {
-	case <-r.Running():
-	case err := <-ended:
-		require.FailNow(t, "the router has stopped", "%v", err)
-	}
-
-	t.Cleanup(s.stop)
 	s.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: broker}, watermill.NopLogger{})
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, s.publisher.Close()) })

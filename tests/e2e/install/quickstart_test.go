@@ -2,6 +2,7 @@ package install
 
 import (
 	"crypto/rand"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,13 +10,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jmoiron/sqlx"
 	_ "github.com/lib/pq"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
@@ -46,11 +47,14 @@ func (s service) runQuickstart() {
 	two := prefix + "2"
 	ledgerHas := func(want ...string) {
 		t.Helper()
-		require.EventuallyWithT(t, func(t *assert.CollectT) {
+		testutil.EventuallyNoError(t, "the ledger entries", func() error {
 			var entries []string
-			require.NoError(t, db.Select(&entries, `SELECT order_id || ' ' || account FROM ledger WHERE starts_with(order_id, $1) ORDER BY 1`, prefix))
-			assert.Equal(t, want, entries)
-		}, time.Minute, 10*time.Millisecond)
+			err := db.Select(&entries, `SELECT order_id || ' ' || account FROM ledger WHERE starts_with(order_id, $1) ORDER BY 1`, prefix)
+			if err == nil && !slices.Equal(want, entries) {
+				return fmt.Errorf("got %q, want %q", entries, want)
+			}
+			return err
+		})
 	}
 	placing := "placing order " + one
 	writing := "writing the ledger entry of order " + one
@@ -135,8 +139,10 @@ func (p process) lines(parts ...string) (found []string) {
 
 var timestamp = regexp.MustCompile(`^[\d/]+ [\d:]+ `)
 
-// await waits for a log line that contains all parts.
+// await waits for a log line that contains all parts. The cleanup of a failed test prints the log.
 func (p process) await(parts ...string) {
 	p.t.Helper()
-	require.Eventually(p.t, func() bool { return len(p.lines(parts...)) > 0 }, time.Minute, 10*time.Millisecond, "no log line contains %q", parts)
+	testutil.Eventually(p.t, fmt.Sprintf("a log line that contains %q", parts), func() bool {
+		return len(p.lines(parts...)) > 0
+	})
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -122,7 +123,9 @@ func (b *blockedTable) abandon(run func(context.Context) error) {
 
 	result := make(chan error, 1)
 	go func() { result <- run(ctx) }()
-	require.Eventually(b.t, func() bool { return len(result) > 0 || b.waiting() == 1 }, time.Minute, 10*time.Millisecond)
+	testutil.Eventually(b.t, "the statement's start on the server", func() bool {
+		return len(result) > 0 || b.waiting() == 1
+	}, testutil.Every(10*time.Millisecond))
 
 	cancel()
 	require.ErrorIs(b.t, <-result, context.Canceled)
@@ -146,7 +149,7 @@ func (b *blockedTable) abandonInUnitOfWork(db *sql.DB, run func(context.Context,
 
 func (b *blockedTable) requireKilled() {
 	b.t.Helper()
-	require.Eventually(b.t, func() bool { return b.waiting() == 0 }, 20*time.Second, 10*time.Millisecond)
+	testutil.EventuallyEqual(b.t, "the kill of the waiting statements", 0, b.waiting, testutil.Within(20*time.Second))
 }
 
 func updateBlockedRow(ctx context.Context, tx *sql.Tx) error {
@@ -225,7 +228,7 @@ func TestAbandonedSessionIsKilled(t *testing.T) {
 			require.Equal(t, 1, table.waiting())
 
 			cancel()
-			require.Eventually(t, func() bool { return rows.Err() != nil }, time.Minute, 10*time.Millisecond)
+			testutil.Eventually(t, "the error of the canceled rows", func() bool { return rows.Err() != nil })
 			return rows.Err()
 		})
 
@@ -333,7 +336,7 @@ func TestAbandonedStatementThatCommitsIsNotKilled(t *testing.T) {
 			return err
 		})
 
-		require.Eventually(t, func() bool { return table.waiting() == 0 }, time.Minute, 10*time.Millisecond)
+		testutil.EventuallyEqual(t, "the end of the abandoned statement", 0, table.waiting)
 		require.Equal(t, 1, count(t, table.admin, `SELECT COUNT(*) FROM copied WHERE NOT interrupted`))
 	})
 }
@@ -377,14 +380,10 @@ func TestMessageWithSlowStatementDies(t *testing.T) {
 				return err
 			})
 
-			ended := make(chan error, 1)
-			go func() { ended <- r.Run(t.Context()) }()
-			defer func() {
-				require.NoError(t, r.Close())
-				require.NoError(t, <-ended)
-			}()
+			stop := testutil.Run(t, r)
+			defer stop()
 
-			require.Eventually(t, nextHandled.Load, 30*time.Second, 10*time.Millisecond)
+			testutil.Eventually(t, "the handling of the next message", nextHandled.Load, testutil.Within(30*time.Second))
 			dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 10})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)

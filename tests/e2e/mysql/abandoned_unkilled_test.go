@@ -3,6 +3,7 @@ package mysql_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -94,26 +95,27 @@ func TestB6_SlowStatementCountsIfItsSessionCannotBeKilled(t *testing.T) {
 				return err
 			})
 
-			ended := make(chan error, 1)
-			go func() { ended <- r.Run(t.Context()) }()
-			testutil.AwaitRunning(t, r, ended)
-			defer func() {
-				require.NoError(t, r.Close())
-				require.NoError(t, <-ended)
-			}()
+			stop := testutil.Run(t, r)
+			defer stop()
 
 			if test.slowOnce {
-				require.Eventually(t, func() bool {
+				testutil.EventuallyNoError(t, "the processing of the slow message", func() error {
 					processed, err := store.Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "slow"})
-					return err == nil && processed
-				}, time.Minute, 50*time.Millisecond)
+					if err == nil && !processed {
+						return fmt.Errorf("it is unprocessed after %d runs", runs.Load())
+					}
+					return err
+				}, testutil.Every(50*time.Millisecond))
 				return
 			}
 
-			require.Eventually(t, func() bool {
+			testutil.EventuallyNoError(t, "one dead message", func() error {
 				dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-				return err == nil && len(dead) == 1
-			}, time.Minute, 50*time.Millisecond)
+				if err == nil && len(dead) != 1 {
+					return fmt.Errorf("got %d after %d runs", len(dead), runs.Load())
+				}
+				return err
+			}, testutil.Every(50*time.Millisecond))
 			require.LessOrEqual(t, runs.Load(), int32(3), "the message has had more than one attempt")
 		})
 	}

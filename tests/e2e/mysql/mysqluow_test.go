@@ -6,7 +6,6 @@ import (
 	"database/sql/driver"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -291,11 +291,9 @@ func TestA27_LongLockTimeoutOnlyWarns(t *testing.T) {
 
 	r.AddConsumerHandler("billing", "orders", router.Configure(fake.NewQueue(1, 1), router.SubscriberConfig{Ordered: router.Off}),
 		func(*message.Message) error { return nil })
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(t.Context()) }()
-	require.Eventually(t, func() bool { return len(ended) > 0 || r.Ready(t.Context()) == nil }, time.Minute, 10*time.Millisecond)
+	stop := testutil.Run(t, r)
+	testutil.EventuallyNoError(t, "the router's readiness", func() error { return r.Ready(t.Context()) })
 
-	require.NoError(t, r.Close())
-	require.NoError(t, <-ended)
+	stop()
 	require.True(t, log.Has("error", "database_setting_disrupts_delivery", "innodb_lock_wait_timeout is 50"), log)
 }

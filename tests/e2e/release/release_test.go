@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -122,7 +121,10 @@ func interruptChangesNothing(t *testing.T, c checkout) {
 	release.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 
 	require.NoError(t, release.Start())
-	require.Eventually(t, func() bool { _, err := os.Stat(begun); return err == nil }, time.Minute, 10*time.Millisecond)
+	testutil.EventuallyNoError(t, "the start of the push", func() error {
+		_, err := os.Stat(begun)
+		return err
+	})
 
 	require.NoError(t, syscall.Kill(-release.Process.Pid, syscall.SIGINT))
 	require.Error(t, release.Wait())

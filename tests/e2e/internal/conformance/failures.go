@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -169,7 +170,9 @@ func lostSession(s *service) {
 		awaitAck := b.begin(during)
 		id := <-running
 		s.exec(fmt.Sprintf(kill, id))
-		s.await("the end of the session", func() bool { return s.count(fmt.Sprintf(sessions, id)) == 0 })
+		testutil.EventuallyEqual(s.t, "the end of the session", 0, func() int {
+			return s.count(fmt.Sprintf(sessions, id))
+		}, testutil.Within(patience))
 		resume <- struct{}{}
 
 		awaitAck()

@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/console"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -53,7 +54,7 @@ func delayedRetry(s *service) {
 		return s.effect(msg)
 	}).send("a")
 
-	s.await("the retry", func() bool { return s.outcome() == outcome{effects: 1} })
+	testutil.EventuallyEqual(s.t, "the retry", outcome{effects: 1}, s.outcome, testutil.Within(patience))
 }
 
 func outbox(s *service) {
@@ -88,7 +89,7 @@ func (s *service) deliversOnce(store func(...outboxstore.Envelope), got *recorde
 
 			store(batch...)
 			store(batch...)
-			s.await("the deliveries", func() bool { return s.unfinished() == 0 })
+			testutil.EventuallyEqual(s.t, "the deliveries", 0, s.unfinished, testutil.Within(patience))
 		}
 	}
 
@@ -137,7 +138,9 @@ func notification(s *service) {
 	for round := 1; round <= 3; round++ { // the first messages can arrive before the first poll
 		other.enqueue(envelope(fmt.Sprint("published", round), nil))
 		other.accept(envelope(fmt.Sprint("accepted", round), nil))
-		s.await("the deliveries", func() bool { return len(got.sorted()) == 2*round })
+		testutil.EventuallyEqual(s.t, "the deliveries", 2*round, func() int {
+			return len(got.sorted())
+		}, testutil.Within(patience))
 	}
 }
 
@@ -170,7 +173,7 @@ func throttled(s *service) {
 		s.accept(e)
 	}
 
-	s.await("the deliveries", func() bool { return s.unfinished() == 0 })
+	testutil.EventuallyEqual(s.t, "the deliveries", 0, s.unfinished, testutil.Within(patience))
 	require.Len(s.t, handled.sorted(), messages)
 	require.Len(s.t, slices.Compact(handled.sorted()), messages)
 }
@@ -212,7 +215,7 @@ func operator(s *service) {
 	fixed.Store(true)
 	_, err = s.inbox.ReplayAllDead(ctx, inboxstore.DeadFilter{})
 	require.NoError(s.t, err)
-	s.await("the replay", func() bool { return s.outcome() == outcome{effects: 1} })
+	testutil.EventuallyEqual(s.t, "the replay", outcome{effects: 1}, s.outcome, testutil.Within(patience))
 
 	s.await("the purge", func() bool {
 		_, err := s.inbox.Purge(ctx, inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: time.Millisecond}, 100)

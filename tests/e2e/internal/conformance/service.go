@@ -13,7 +13,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -146,9 +145,7 @@ func (s *service) effect(msg *message.Message) error {
 
 func (s *service) await(what string, done func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		require.False(s.t, time.Now().After(deadline), "timeout while waiting for "+what)
-	}
+	testutil.Eventually(s.t, what, done, testutil.Within(patience))
 }
 
 // start runs a router until the test ends.
@@ -164,14 +161,7 @@ func (s *service) start(cfg router.Config, from message.Subscriber, handle messa
 	require.NoError(s.t, err)
 	r.AddMiddleware(s.middlewares...)
 	r.AddConsumerHandler(consumer, consumer, from, handle)
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(context.Background()) }()
-	testutil.AwaitRunning(s.t, r, ended)
-
-	s.t.Cleanup(func() {
-		assert.NoError(s.t, r.Close())
-		assert.NoError(s.t, <-ended)
-	})
+	testutil.Run(s.t, r)
 }
 
 // broker delivers messages to a single replica.
