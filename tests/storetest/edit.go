@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -30,14 +31,13 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	require.Equal(t, `m {"rate":1} v`, msg.UUID+" "+string(msg.Payload)+" "+msg.Metadata["k"])
 
 	msg.Ack()
-	require.Eventually(t, func() bool {
-		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
-		return err == nil && found[0].State == inbox.StateHandled
-	}, patience, time.Millisecond)
+	awaitFindings(t, "the edited message to be processed", store, "m", func(found []inbox.Finding) bool {
+		return found[0].State == inbox.StateHandled
+	})
 
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "processed by consumer billing at T; a redelivery is skipped", "edited for consumer billing by ann at T; the original is #N")
 
@@ -86,19 +86,19 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 			messages, err := s.Subscribe(t.Context(), "auditing")
 			require.NoError(t, err)
 
-			msg := receive(t, messages)
+			msg := awaitDelivery(t, messages)
 			require.Equal(t, "first", string(msg.Payload))
 			require.Equal(t, "hand", msg.Metadata["by"])
 
 			msg.Ack()
 			require.NoError(t, s.Close())
 
-			require.Eventually(t, func() bool {
+			testutil.EventuallyNoError(t, "the purge of all rows but the original", func() error {
 				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, 10)
 				require.NoError(t, err)
-				found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
-				return err == nil && len(found) == 1
-			}, patience, time.Millisecond)
+
+				return checkFindings(t, store, "m", func(found []inbox.Finding) bool { return len(found) == 1 })
+			}, patiently)
 		}
 	}
 

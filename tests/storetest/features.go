@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -57,6 +57,9 @@ const (
 	moment   = 50 * time.Millisecond // how long to watch for an event that must not happen
 	retries  = 100                   // retry limit for conflicting transactions; allows for slow machines
 )
+
+// patiently gives a wait the suites' timeout, which is longer than the default of testutil.
+var patiently = testutil.Within(patience)
 
 // bench is a test fixture that holds an initially empty database and records effects. An effect is
 // a named write that stands for a handler's work.
@@ -198,14 +201,19 @@ func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 	waits := time.After(moment) // without Features.Waiting, this is the only evidence of blocking
 
 	if b.Waiting != "" {
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "transactions that wait for a lock", func() error {
 			var waiting []int
 			err := b.work.Do(context.Background(), func(ctx context.Context) (err error) {
 				waiting, err = query[int](ctx, b.work, b.Waiting)
 				return err
 			})
-			return assert.NoError(t, err) && len(waiting) == 1 && waiting[0] >= n
-		}, patience, time.Millisecond, "no transaction waits")
+			require.NoError(t, err)
+
+			if len(waiting) != 1 || waiting[0] < n {
+				return fmt.Errorf("Features.Waiting returned %v, want at least %d", waiting, n)
+			}
+			return nil
+		}, patiently)
 	}
 
 	for _, c := range done {
@@ -224,18 +232,6 @@ var closed = func() <-chan time.Time {
 	close(c)
 	return c
 }()
-
-// receive returns the next value from the channel. It fails the test on timeout.
-func receive[T any](t *testing.T, from <-chan T) T {
-	t.Helper()
-	select {
-	case v := <-from:
-		return v
-	case <-time.After(patience):
-		require.FailNow(t, "nothing came")
-		panic("unreachable")
-	}
-}
 
 // ask runs fn in a new goroutine and returns a channel that receives its result.
 func ask[T any](fn func() T) <-chan T {

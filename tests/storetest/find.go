@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"context"
+	"fmt"
 	"regexp"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -134,6 +136,24 @@ func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 	require.Equal(t, want, got, "%+v", l)
 }
 
+// checkFindings looks up a message ID, and returns an error with the findings if they do not satisfy the condition.
+func checkFindings(t *testing.T, store Finder, messageID string, condition func([]inbox.Finding) bool) error {
+	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: messageID})
+	if err != nil {
+		return err
+	}
+	if !condition(found) {
+		return fmt.Errorf("found %v", found)
+	}
+	return nil
+}
+
+// awaitFindings waits until the findings for a message ID satisfy the condition.
+func awaitFindings(t *testing.T, what string, store Finder, messageID string, condition func([]inbox.Finding) bool) {
+	t.Helper()
+	testutil.EventuallyNoError(t, what, func() error { return checkFindings(t, store, messageID, condition) }, patiently)
+}
+
 func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 	hour := func(int) time.Duration { return time.Hour }
 	handle := func(id string) {
@@ -186,10 +206,9 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 	lease("leased", time.Minute)
 	requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "running in consumer billing, leased until T")
 	lease("lost", 100*time.Millisecond)
-	require.Eventually(t, func() bool {
-		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "lost"})
-		return err == nil && len(found) == 1 && found[0].Now.After(found[0].Until)
-	}, patience, time.Millisecond)
+	awaitFindings(t, "the lease to expire", store, "lost", func(found []inbox.Finding) bool {
+		return len(found) == 1 && found[0].Now.After(found[0].Until)
+	})
 	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in consumer billing, but its lease expired at T; another delivery can start only if no handler's transaction is still open for it")
 
 	fail("failing", consumer)
@@ -221,21 +240,20 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 	accept("accepted", time.Time{})
 	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for consumer billing (#N), due since T")
 	messages, _ := subscribe(t, store, quick())
-	held := receive(t, messages)
+	held := awaitDelivery(t, messages)
 	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in consumer billing, leased until T")
 	held.Ack()
-	require.Eventually(t, func() bool {
-		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "accepted"})
-		return err == nil && len(found) == 1 && found[0].State == inbox.StateHandled
-	}, patience, time.Millisecond)
+	awaitFindings(t, "the message to be processed", store, "accepted", func(found []inbox.Finding) bool {
+		return len(found) == 1 && found[0].State == inbox.StateHandled
+	})
 
 	if _, ok := store.(*inboxstore.Store); ok { // only the SQL store retains payloads after the inbox row is purged
-		require.Eventually(t, func() bool {
+		testutil.EventuallyNoError(t, "the purge of the inbox row", func() error {
 			_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 			require.NoError(t, err)
-			found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "accepted"})
-			return err == nil && found[0].Seq != 0
-		}, patience, time.Millisecond)
+
+			return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool { return found[0].Seq != 0 })
+		}, patiently)
 		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
 	}
 
@@ -390,10 +408,9 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "pending in the outbox for topic audits (#N), due since T", "published to topic orders at T")
 
 	claim(time.Millisecond)
-	require.Eventually(t, func() bool {
-		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "n"})
-		return err == nil && found[0].Now.After(found[0].Until)
-	}, patience, time.Millisecond)
+	awaitFindings(t, "the lease to expire", store, "n", func(found []inbox.Finding) bool {
+		return found[0].Now.After(found[0].Until)
+	})
 
 	requireFound(t, store, inbox.Lookup{MessageID: "n"},
 		"running in the outbox for topic audits (#N), but the forwarder's lease expired at T; a forwarder will claim it again", "published to topic orders at T")

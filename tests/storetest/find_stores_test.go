@@ -2,6 +2,7 @@ package storetest_test
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"regexp"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -112,10 +114,16 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the edited message to match the Age filter", func() error {
 		aged, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Edited, Age: time.Microsecond})
-		return err == nil && len(aged) == 1
-	}, time.Minute, 10*time.Millisecond, "finished at %s", rows[0].FinishedAt)
+		if err != nil {
+			return err
+		}
+		if len(aged) != 1 {
+			return fmt.Errorf("%d rows match; the message finished at %s", len(aged), rows[0].FinishedAt)
+		}
+		return nil
+	})
 }
 
 // B8: if a dead message is redelivered, fails and is being retried, Find reports it as running, not only as dead.
@@ -132,12 +140,7 @@ func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 	messages, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
 
-	var msg *message.Message
-	select {
-	case msg = <-messages:
-	case <-time.After(2 * time.Minute):
-		t.Fatal("nothing came")
-	}
+	msg := testutil.Receive(t, "the retry", messages, testutil.Within(2*time.Minute))
 
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)

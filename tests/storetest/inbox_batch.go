@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -180,6 +181,6 @@ func batchWaits(t *testing.T, b *inboxBench) {
 
 	requireBlocked(t, b.bench, 1, second)
 	release <- nil
-	require.NoError(t, receive(t, first).err)
-	require.NoError(t, receive(t, second).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
+	require.NoError(t, testutil.Receive(t, "the second delivery", second, patiently).err)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -121,7 +122,7 @@ func failureBeside(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	b.fail(t, "m", 1) // does not block on the delivery's uncommitted inbox row
 	release <- nil
-	require.NoError(t, receive(t, first).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
 func deadKept(t *testing.T, b *inboxBench) {
@@ -255,8 +256,8 @@ func deadReplayedBeside(t *testing.T, b *inboxBench) {
 
 	requireBlocked(t, b.bench, 1, replay)
 	release <- nil
-	require.NoError(t, receive(t, first).err)
-	require.NoError(t, receive(t, replay).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
+	require.NoError(t, testutil.Receive(t, "the replay", replay, patiently).err)
 	b.requireEffects(t, encode(id("m")))
 }
 
@@ -294,11 +295,12 @@ func failuresPurged(t *testing.T, b *inboxBench) {
 	require.NoError(t, err)
 	require.Zero(t, n)
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "the purge of every failure", 5, func() int64 {
 		purged, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: time.Microsecond}, 2)
 		require.NoError(t, err)
 		require.LessOrEqual(t, purged, int64(2))
+
 		n += purged
-		return n == 5
-	}, patience, time.Millisecond)
+		return n
+	}, patiently)
 }

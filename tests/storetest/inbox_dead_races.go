@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // Bury waits for a concurrent delivery of the same message. The message becomes dead only if that
@@ -21,9 +22,9 @@ func buryBeside(t *testing.T, b *inboxBench) {
 		requireBlocked(t, b.bench, 1, burial)
 
 		release <- outcome
-		require.ErrorIs(t, receive(t, first).err, outcome)
+		require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, outcome)
 
-		if err := receive(t, burial).err; outcome == nil {
+		if err := testutil.Receive(t, "Bury to return", burial, patiently).err; outcome == nil {
 			require.ErrorIs(t, err, inbox.ErrInFlight)
 		} else {
 			require.NoError(t, err)
@@ -47,7 +48,7 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 2}, changed)
 
 	release <- nil
-	require.NoError(t, receive(t, first).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
 // A dead message cannot be replayed if another message has taken its idempotency key. A full page

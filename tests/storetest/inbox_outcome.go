@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -204,7 +205,7 @@ func abandoned(t *testing.T, b *inboxBench) {
 			}
 		}()
 
-		receive(t, done)
+		testutil.Receive(t, "the goroutine to end", done, patiently)
 		gone, err := b.store.Abandon(t.Context(), id(name))
 		require.NoError(t, err)
 		require.True(t, gone, name)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -50,7 +51,7 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 		return answer{outcome, err}
 	})
 
-	receive(t, working)
+	testutil.Receive(t, "the handler's start", working, patiently)
 	return first, result
 }
 
@@ -59,8 +60,8 @@ func secondSkips(t *testing.T, b *inboxBench) {
 	second := b.start(t, id("m"))
 	requireBlocked(t, b.bench, 1, second)
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, receive(t, first))
-	require.Equal(t, answer{inbox.Duplicate, nil}, receive(t, second))
+	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, answer{inbox.Duplicate, nil}, testutil.Receive(t, "the second delivery", second, patiently))
 	b.requireEffects(t, encode(id("m")))
 }
 
@@ -69,8 +70,8 @@ func secondRuns(t *testing.T, b *inboxBench) {
 	second := b.start(t, id("m"))
 	requireBlocked(t, b.bench, 1, second)
 	release <- errPlanned
-	require.ErrorIs(t, receive(t, first).err, errPlanned)
-	require.Equal(t, answer{inbox.Fresh, nil}, receive(t, second))
+	require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, errPlanned)
+	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the second delivery", second, patiently))
 	b.requireEffects(t, encode(id("m")))
 }
 
@@ -82,8 +83,8 @@ func twoWait(t *testing.T, b *inboxBench) {
 	third := b.start(t, id("m"))
 	requireBlocked(t, b.bench, 2, second, third)
 	release <- errPlanned
-	require.ErrorIs(t, receive(t, first).err, errPlanned)
-	require.ElementsMatch(t, []answer{{inbox.Fresh, nil}, {inbox.Duplicate, nil}}, []answer{receive(t, second), receive(t, third)})
+	require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, errPlanned)
+	require.ElementsMatch(t, []answer{{inbox.Fresh, nil}, {inbox.Duplicate, nil}}, []answer{testutil.Receive(t, "the second delivery", second, patiently), testutil.Receive(t, "the third delivery", third, patiently)})
 }
 
 // Two messages with the same idempotency key block each other, like two deliveries of one message.
@@ -98,8 +99,8 @@ func businessKeyRaces(t *testing.T, b *inboxBench) {
 	requireBlocked(t, b.bench, 1, second)
 
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, receive(t, first))
-	require.Equal(t, answer{inbox.Duplicate, nil}, receive(t, second))
+	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, answer{inbox.Duplicate, nil}, testutil.Receive(t, "the second delivery", second, patiently))
 }
 
 func manyAtOnce(t *testing.T, b *inboxBench) {
@@ -133,17 +134,17 @@ func othersDoNotWait(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, other)
 	b.requireOutcome(t, inbox.Fresh, id("another"))
 	release <- nil
-	require.NoError(t, receive(t, first).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
 func inFlight(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	// These deliveries time out while the first one is still running.
 	for range 2 {
-		require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, receive(t, b.start(t, id("m"))))
+		require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, testutil.Receive(t, "the lock wait timeout", b.start(t, id("m")), patiently))
 	}
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, receive(t, first))
+	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 
@@ -151,9 +152,9 @@ func inFlight(t *testing.T, b *inboxBench) {
 func inFlightDead(t *testing.T, b *inboxBench) {
 	b.bury(t, id("m"))
 	first, release := b.hold(t, id("m"))
-	require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, receive(t, b.start(t, id("m"))))
+	require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, testutil.Receive(t, "the lock wait timeout", b.start(t, id("m")), patiently))
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, receive(t, first))
+	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func (b *inboxBench) purger(t *testing.T) Purger {
@@ -57,7 +58,7 @@ func purge(t *testing.T, b *inboxBench) {
 
 	// The database clock may have millisecond resolution, so the newest row may not have expired
 	// yet.
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the purge of every processed row", func() error {
 		n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: atOnce, Dead: time.Hour}, limit)
 		require.NoError(t, err)
 		require.LessOrEqual(t, n, int64(limit))
@@ -65,8 +66,12 @@ func purge(t *testing.T, b *inboxBench) {
 			chunks = append(chunks, n)
 		}
 		total += n
-		return total >= rows
-	}, patience, time.Millisecond)
+
+		if total < rows {
+			return fmt.Errorf("purged %d of %d rows", total, rows)
+		}
+		return nil
+	}, patiently)
 
 	require.Equal(t, int64(rows), total, "in chunks of %v", chunks)
 	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: atOnce}, limit)
@@ -99,7 +104,7 @@ func purgeUnderWay(t *testing.T, b *inboxBench) {
 	require.NoError(t, err)
 	require.Zero(t, n)
 	release <- nil
-	require.NoError(t, receive(t, first).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // requireSeen checks the result of Seen outside a transaction, if the store is a [Seer].
@@ -70,7 +71,7 @@ func seenBeside(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	b.requireSeen(t, false, id("m")) // does not block, although another delivery has locked the row
 	release <- nil
-	require.NoError(t, receive(t, first).err)
+	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 	b.requireSeen(t, true, id("m"))
 
 	_, err := b.deliver(t.Context(), id("own"), func(ctx context.Context) error {

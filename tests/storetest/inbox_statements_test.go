@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -112,14 +113,14 @@ func (s *inboxStatements) leases(t *testing.T) {
 
 	key := hostileKey("leased")
 	take := func(d time.Duration) (lease inbox.Lease) {
-		require.Eventually(t, func() bool { // the previous lease may not have expired yet
-			outcome := inbox.InFlight
+		// The previous lease may not have expired yet.
+		testutil.EventuallyEqual(t, "the lease", inbox.Fresh, func() (outcome inbox.Outcome) {
 			s.do(t, func(ctx context.Context) (err error) {
 				outcome, lease, err = s.TakeLease(ctx, key, d)
 				return err
 			})
-			return outcome == inbox.Fresh
-		}, time.Minute, 10*time.Millisecond)
+			return outcome
+		})
 
 		return lease
 	}
@@ -237,7 +238,7 @@ func (s *inboxStatements) stored(t *testing.T) {
 
 	nacked := false
 	for handled := 0; handled < 4; {
-		msg := next(t, messages)
+		msg := testutil.Receive(t, "an accepted message", messages)
 		if msg.UUID == hostile {
 			require.Equal(t, hostileBytes, []byte(msg.Payload))
 			require.Equal(t, hostile, msg.Metadata.Get(hostile))
@@ -265,11 +266,11 @@ func (s *inboxStatements) stored(t *testing.T) {
 		msg.Ack()
 	}
 
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "only the dead message to remain", inboxstore.Stored{Dead: 1}, func() inboxstore.Stored {
 		left, err := s.Stored(t.Context(), consumer)
 		require.NoError(t, err)
-		return left == inboxstore.Stored{Dead: 1}
-	}, time.Minute, time.Millisecond)
+		return left
+	})
 }
 
 func accept(consumer string, i int) inboxstore.Envelope {
@@ -283,7 +284,7 @@ func (s *inboxStatements) holds(t *testing.T, consumer string) {
 	messages, stop := s.subscribe(t, consumer, 4*time.Second)
 	defer stop()
 
-	msg := next(t, messages)
+	msg := testutil.Receive(t, "an accepted message", messages)
 	defer msg.Nack()
 
 	leased := func() (until string) {
@@ -301,7 +302,12 @@ func (s *inboxStatements) holds(t *testing.T, consumer string) {
 	}
 
 	first := leased()
-	require.Eventually(t, func() bool { return leased() > first }, time.Minute, 20*time.Millisecond, "the lease is not renewed")
+	testutil.EventuallyNoError(t, "the renewal of the lease", func() error {
+		if until := leased(); until <= first {
+			return fmt.Errorf("the lease ends at %s, and ended at %s before", until, first)
+		}
+		return nil
+	})
 }
 
 func (s *inboxStatements) subscribe(t *testing.T, consumer string, lease time.Duration) (messages <-chan *message.Message, stop func()) {
@@ -318,29 +324,22 @@ func (s *inboxStatements) subscribe(t *testing.T, consumer string, lease time.Du
 	return messages, func() { require.NoError(t, subscriber.Close()) }
 }
 
-func next(t *testing.T, messages <-chan *message.Message) *message.Message {
-	t.Helper()
-	select {
-	case msg := <-messages:
-		return msg
-	case <-time.After(time.Minute):
-		require.FailNow(t, "an accepted message does not come")
-		return nil
-	}
-}
-
 func (s *inboxStatements) purges(t *testing.T) {
 	t.Helper()
 
 	removed := int64(0)
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "the purge of every expired row", func() error {
 		n, err := s.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 3)
 		require.NoError(t, err)
 		removed += n
 		seen, err := s.Seen(t.Context(), hostileKey("1"))
 		require.NoError(t, err)
-		return !seen && n == 0
-	}, time.Minute, time.Millisecond)
+
+		if seen || n != 0 {
+			return fmt.Errorf("the last purge deleted %d rows, and Seen returned %t", n, seen)
+		}
+		return nil
+	})
 
 	require.Positive(t, removed)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -90,11 +91,10 @@ func (b *leasedBench) took(t testing.TB, key inbox.Key, d time.Duration) inbox.L
 // takeOver waits until the current lease has expired, and takes a new one.
 func (b *leasedBench) takeOver(t testing.TB, key inbox.Key) (lease inbox.Lease) {
 	t.Helper()
-	require.Eventually(t, func() bool {
-		var outcome inbox.Outcome
+	testutil.EventuallyEqual(t, "the takeover of the expired lease", inbox.Fresh, func() (outcome inbox.Outcome) {
 		outcome, lease = b.take(t, key, minute)
-		return outcome == inbox.Fresh
-	}, patience, 5*time.Millisecond)
+		return outcome
+	}, patiently)
 	return lease
 }
 

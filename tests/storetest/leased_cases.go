@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -141,7 +142,7 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 
 	for _, key := range []inbox.Key{plainKey("new"), plainKey("expired")} {
 		var fresh atomic.Int32
-		require.Eventually(t, func() bool {
+		testutil.Eventually(t, "a caller to get the lease of "+key.MessageID, func() bool {
 			var all sync.WaitGroup
 			for range 8 {
 				all.Go(func() {
@@ -153,7 +154,7 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 
 			all.Wait()
 			return fresh.Load() > 0
-		}, patience, 5*time.Millisecond)
+		}, patiently)
 
 		require.EqualValues(t, 1, fresh.Load(), key.MessageID)
 	}
@@ -212,7 +213,9 @@ func transactionalDeliveryOfALeasedMessage(t *testing.T, b *leasedBench) {
 	require.Equal(t, inbox.InFlight, begin(plainKey("held")))
 
 	b.took(t, plainKey("expired"), shortLease)
-	require.Eventually(t, func() bool { return begin(plainKey("expired")) == inbox.Fresh }, patience, 5*time.Millisecond)
+	testutil.EventuallyEqual(t, "the takeover of the expired lease", inbox.Fresh, func() inbox.Outcome {
+		return begin(plainKey("expired"))
+	}, patiently)
 	require.Equal(t, inbox.Duplicate, begin(plainKey("expired")))
 	require.Equal(t, inbox.Fresh, begin(plainKey("other")))
 

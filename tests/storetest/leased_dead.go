@@ -2,14 +2,13 @@ package storetest
 
 import (
 	"context"
-	"errors"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // A message that crashes its process leaves a lease behind. The message can be made dead after the
@@ -22,11 +21,13 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	require.ErrorIs(t, store.Bury(t.Context(), dead), inbox.ErrInFlight)
 
 	require.NoError(t, b.renew(key, lease, shortLease))
-	require.Eventually(t, func() bool {
+	testutil.EventuallyNoError(t, "Bury to succeed after the lease has expired", func() error {
 		err := store.Bury(t.Context(), dead)
-		require.True(t, err == nil || errors.Is(err, inbox.ErrInFlight), err)
-		return err == nil
-	}, patience, 5*time.Millisecond)
+		if err != nil {
+			require.ErrorIs(t, err, inbox.ErrInFlight)
+		}
+		return err
+	}, patiently)
 
 	rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -54,7 +55,9 @@ func messageOfADeadProcessIsAccepted(t *testing.T, b *leasedBench) {
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("held"))
 
 	b.took(t, plainKey("a"), shortLease)
-	require.Eventually(t, func() bool { return accept("a") == inboxstore.Accepted }, patience, 5*time.Millisecond)
+	testutil.EventuallyEqual(t, "the acceptance after the lease has expired", inboxstore.Accepted, func() inboxstore.Outcome {
+		return accept("a")
+	}, patiently)
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("a"))
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -213,6 +214,12 @@ func (b *outboxBench) stats(t testing.TB) outboxstore.Stats {
 	return stats
 }
 
+// awaitStats waits until the number of rows in each state equals want.
+func (b *outboxBench) awaitStats(t testing.TB, what string, want outboxstore.Stats) {
+	t.Helper()
+	testutil.EventuallyEqual(t, what, want, func() outboxstore.Stats { return b.stats(t) }, patiently)
+}
+
 // kill makes the pending messages with the given IDs dead.
 func (b *outboxBench) kill(t testing.TB, ids ...string) {
 	t.Helper()
@@ -274,10 +281,4 @@ func leases(claimed []outboxstore.Claimed) []outboxstore.Lease {
 		out = append(out, c.Lease)
 	}
 	return out
-}
-
-// within polls until the condition holds. It fails the test after the timeout d.
-func within(t testing.TB, d time.Duration, condition func() bool, what string) {
-	t.Helper()
-	require.Eventually(t, condition, d, 5*time.Millisecond, what)
 }

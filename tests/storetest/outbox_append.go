@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -266,7 +267,7 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 			})
 		})
 
-		<-staged
+		testutil.Receive(t, "the first append", staged, patiently)
 		time.AfterFunc(50*time.Millisecond, func() { close(finish) })
 
 		require.NoError(t, b.second.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {

@@ -1,10 +1,14 @@
 package storetest
 
 import (
+	"fmt"
 	"slices"
 	"sync"
+	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // broker is a fake publisher that records the messages that it accepts, and can be made to fail.
@@ -52,6 +56,17 @@ func (b *broker) ids() []string {
 }
 
 func (b *broker) has(id string) bool { return slices.Contains(b.ids(), id) }
+
+// describe lists the published messages, for the failure of a wait.
+func (b *broker) describe() string { return fmt.Sprintf("published: %q", b.ids()) }
+
+// awaitPublished waits until the broker has accepted the message with the given ID.
+func (b *broker) awaitPublished(t testing.TB, id string) {
+	t.Helper()
+
+	what := fmt.Sprintf("message %q to be published", id)
+	testutil.Eventually(t, what, func() bool { return b.has(id) }, patiently, testutil.Showing(b.describe))
+}
 
 func (b *broker) count() int {
 	b.mu.Lock()

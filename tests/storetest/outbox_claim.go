@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -42,14 +43,14 @@ func delayedRowComesWhenItIsDue(t *testing.T, b *outboxBench) {
 	b.add(t, e, k, keyed("behind", "k"))
 
 	var got []string
-	within(t, patience, func() bool {
+	testutil.EventuallyEqual(t, "the claims of the delayed rows", 3, func() int {
 		claimed := b.claim(t, 10)
 		if time.Now().Before(e.DueAt) {
 			assert.Empty(t, claimed)
 		}
 		got = append(got, ids(claimed)...)
-		return len(got) == 3
-	}, "the rows come")
+		return len(got)
+	}, patiently)
 }
 
 func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
@@ -62,10 +63,10 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 
 	time.Sleep(short.Lease) // the leases expire one by one, and a claim of b alone would block c
 	var second []outboxstore.Claimed
-	within(t, patience, func() bool {
+	testutil.EventuallyEqual(t, "the takeover of the expired leases", 3, func() int {
 		second = append(second, b.claim(t, 10)...)
-		return len(second) == 3
-	}, "the rows are claimed again")
+		return len(second)
+	}, patiently)
 
 	assert.ElementsMatch(t, []string{"a", "b", "c"}, ids(second))
 	assert.Equal(t, 2, second[0].Attempt)
@@ -265,9 +266,9 @@ func rowThatIsCommittedLateIsPublished(t *testing.T, b *outboxBench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.second.Append(ctx, late)
 		b.add(t, envelope("early"))
-		within(t, patience, func() bool { return p.has("early") }, "an open transaction holds up nobody")
+		p.awaitPublished(t, "early") // the open transaction does not delay it
 		return err
 	}))
 
-	within(t, patience, func() bool { return p.has("late") }, "the row is found")
+	p.awaitPublished(t, "late")
 }

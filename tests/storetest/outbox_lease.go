@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -29,7 +30,10 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	assert.NotEqual(t, claimed[0].Lease.Receipt, again[0].Lease.Receipt)
 
 	delayed := again[1:] // on a slow machine, it may already have been claimed with the first message
-	within(t, patience, func() bool { delayed = append(delayed, b.claim(t, 10)...); return len(delayed) > 0 }, "second comes after its delay")
+	testutil.Eventually(t, "a claim of the delayed row", func() bool {
+		delayed = append(delayed, b.claim(t, 10)...)
+		return len(delayed) > 0
+	}, patiently)
 	assert.GreaterOrEqual(t, time.Since(released), 290*time.Millisecond)
 	require.Equal(t, []string{"second"}, ids(delayed))
 	assert.NotEqual(t, claimed[1].Lease.Receipt, delayed[0].Lease.Receipt)

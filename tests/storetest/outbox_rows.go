@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -63,7 +64,9 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 		assert.Equal(t, c.want, rowIDs(b.list(t, c.filter)), "%+v", c.filter)
 	}
 
-	within(t, patience, func() bool { return len(b.list(t, outboxstore.Filter{Age: time.Millisecond})) == 7 }, "all but the one that is not due")
+	testutil.EventuallyEqual(t, "every due row to match the Age filter", 7, func() int {
+		return len(b.list(t, outboxstore.Filter{Age: time.Millisecond}))
+	}, patiently)
 
 	// Pagination returns the same rows.
 	var paged []string
@@ -165,7 +168,7 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 
 	b.add(t, keyed("4", "k"))
 	var order []string
-	within(t, patience, func() bool {
+	testutil.EventuallyEqual(t, "the claims of all rows of the key", 4, func() int {
 		for _, c := range b.claim(t, 10) {
 			if c.Envelope.OrderingKey != "" {
 				order = append(order, c.Envelope.Message.UUID)
@@ -175,8 +178,8 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 			}
 		}
 
-		return len(order) == 4
-	}, "all are claimed")
+		return len(order)
+	}, patiently)
 
 	assert.Equal(t, []string{"3", "1", "2", "4"}, order, "behind what was there when they were requeued, before what came later")
 }
@@ -193,7 +196,9 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	b.add(t, batch...)
 	refusing := &broker{fail: failing(outboxstore.Rejected(errBroker), "0", "1", "17")}
 	f := forwarder(t, b, refusing, outboxstore.ForwarderConfig{MaxRejections: 1})
-	within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return err == nil && refusing.count() == n-3 }, "the others are published")
+	testutil.EventuallyNoError(t, "the other messages to be published", func() error {
+		return runOnceAndCount(t, f, refusing, n-3)
+	}, patiently)
 
 	dead := b.list(t, outboxstore.Filter{State: outboxstore.Dead})
 	assert.Equal(t, []string{"0", "1", "17"}, rowIDs(dead))
@@ -213,5 +218,7 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 3, Changed: 3}, changed)
 
-	within(t, patience, func() bool { return p.count() == 3 && b.stats(t) == outboxstore.Stats{} }, "they are published, and no poll is waited for")
+	testutil.EventuallyEqual(t, "the requeued messages to be published without a poll", 3, p.count, patiently)
+	b.awaitStats(t, "the completion of the requeued rows", outboxstore.Stats{})
+	assert.Equal(t, 3, p.count())
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -57,7 +58,7 @@ func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 		b.add(t, batch...)
 	}
 
-	within(t, patience, func() bool { return p.count() == n }, "everything is published")
+	testutil.EventuallyEqual(t, "every message to be published", n, p.count, patiently)
 	require.NoError(t, stop())
 	assert.Equal(t, n, p.attempts())
 	assert.Equal(t, outboxstore.Stats{}, b.stats(t))
@@ -68,7 +69,7 @@ func commitWakesTheForwarderAtOnce(t *testing.T, b *outboxBench) {
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
 	for i := range 5 {
 		b.add(t, envelope(fmt.Sprint("free", i)), keyed(fmt.Sprint("keyed", i), "k"))
-		within(t, patience, func() bool { return p.count() == 2*(i+1) }, "no poll is waited for")
+		testutil.EventuallyEqual(t, "the messages to be published without a poll", 2*(i+1), p.count, patiently)
 	}
 }
 
@@ -76,7 +77,7 @@ func otherProcessesPoll(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	start(t, forwarder(t, b.second, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
 	b.add(t, envelope("a"))
-	within(t, patience, func() bool { return p.count() == 1 }, "the row is found")
+	testutil.EventuallyEqual(t, "a poll to find the message", 1, p.count, patiently)
 }
 
 // With several forwarders, a slow broker and random failures, the messages of each ordering key
@@ -149,7 +150,8 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 		b.add(t, batch...)
 	}
 
-	within(t, 3*patience, func() bool { return p.count() >= keys*perKey }, "everything is published")
+	testutil.Eventually(t, "every message to be published", func() bool { return p.count() >= keys*perKey },
+		testutil.Within(3*patience), testutil.Showing(p.describe))
 	mu.Lock()
 	defer mu.Unlock()
 
@@ -170,13 +172,13 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 3, DrainTimeout: patience}))
 
 	for range 3 {
-		<-begun
+		testutil.Receive(t, "the start of a publish", begun, patiently)
 	}
 
 	stopped := ask(stop)
-	within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{Pending: 47, Leased: 3} }, "what waits is given back at once")
+	b.awaitStats(t, "the release of the waiting rows", outboxstore.Stats{Pending: 47, Leased: 3})
 	close(release)
-	require.NoError(t, receive(t, stopped))
+	require.NoError(t, testutil.Receive(t, "the forwarder to stop", stopped, patiently))
 	assert.Equal(t, 3, p.count(), "what had begun was finished, nothing else was begun")
 	assert.Equal(t, outboxstore.Stats{Pending: 47}, b.stats(t))
 	assert.Len(t, b.claim(t, 100), 47)
@@ -196,10 +198,10 @@ func publisherThatDoesNotReturnCannotHoldRun(t *testing.T, b *outboxBench) {
 
 	log := testlog.New()
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond, Logger: log}))
-	within(t, patience, func() bool { return p.count() == 1 }, "others go on")
+	testutil.EventuallyEqual(t, "the other message to be published", 1, p.count, patiently)
 
 	// Wait for this before stopping, because Run waits only a limited time for the database.
-	within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{Leased: 1} }, "and are recorded")
+	b.awaitStats(t, "the completion of the other row", outboxstore.Stats{Leased: 1})
 	require.NoError(t, stop())
 	assert.True(t, log.Has("error", "does not return"))
 	assert.Equal(t, outboxstore.Stats{Leased: 1}, b.stats(t), "its lease is left to expire")
@@ -217,7 +219,7 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 		id := fmt.Sprint("slow", round)
 		b.add(t, envelope(id))
 		stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond}))
-		<-begun
+		testutil.Receive(t, "the start of the publish", begun, patiently)
 		began := time.Now()
 		err := stop()
 
@@ -272,18 +274,20 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 	}))
 	defer func() { close(release); _ = stop() }()
 
-	within(t, patience, func() bool { return source.without.Load() > 0 || source.lost.Load() }, "what waits is renewed, and it no more")
+	testutil.Eventually(t, "a renewal without the slow row, or a lost lease", func() bool {
+		return source.without.Load() > 0 || source.lost.Load()
+	}, patiently, testutil.Showing(func() string { return fmt.Sprint("renewals with it: ", source.with.Load()) }))
 	if source.lost.Load() || source.with.Load() == 0 {
 		return false
 	}
 
 	var taken []outboxstore.Claimed
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "the takeover of the slow row", func() bool {
 		claimed, err := b.second.Claim(context.Background(), request(10))
 		require.NoError(t, err)
 		taken = append(taken, claimed...)
 		return len(taken) > 0
-	}, patience, lease/10, "the lease ends at last")
+	}, patiently, testutil.Every(lease/10))
 
 	assert.Equal(t, slow, taken[0].Lease.Seq)
 	return true
@@ -330,13 +334,14 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 	log := testlog.New()
 	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{MaxPause: 50 * time.Millisecond, Poll: 10 * time.Millisecond, Logger: log}))
 	b.add(t, envelope("first"))
-	within(t, patience, func() bool {
+	testutil.Eventually(t, "the log entries about the outage", func() bool {
 		return log.Has("error", "could not be written", "gone") && log.Has("error", "could not be claimed")
-	}, "it is noticed")
+	}, patiently, testutil.Showing(log.String))
 	source.down.Store(false)
 	b.add(t, envelope("second"))
 
-	within(t, patience, func() bool { return p.has("second") && b.stats(t) == outboxstore.Stats{} }, "it goes on")
+	p.awaitPublished(t, "second")
+	b.awaitStats(t, "the completion of both rows", outboxstore.Stats{})
 	assert.True(t, log.Has("info", "can be claimed again"))
 
 	require.NoError(t, stop())
@@ -352,7 +357,7 @@ func runMayBeStoppedBeforeItStartsAndStartedAgain(t *testing.T, b *outboxBench) 
 	stop := start(t, f)
 	b.add(t, envelope("a"))
 
-	within(t, patience, func() bool { return p.count() == 1 }, "it runs")
+	testutil.EventuallyEqual(t, "the message to be published", 1, p.count, patiently)
 	require.ErrorIs(t, f.Run(ended), outboxstore.ErrRunning)
 
 	require.NoError(t, stop())
@@ -393,15 +398,15 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			}
 
 			b.add(t, batch...)
-			within(t, patience, func() bool {
+			testutil.Eventually(t, "three backoffs", func() bool {
 				return log.Has("error", "event=outbox_broker_unavailable", "times=3") || log.Count("error", "event=outbox_broker_unavailable") >= 3
-			}, "it pauses")
+			}, patiently, testutil.Showing(log.String))
 			assert.Less(t, p.attempts(), 50*log.Count("error", "event=outbox_broker_unavailable"), "probes are few")
 			assert.Zero(t, b.stats(t).Dead)
 
 			ends.Store(true)
-			within(t, patience, func() bool { return p.count() == 200 }, "everything is published")
-			within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{} }, "and recorded")
+			testutil.EventuallyEqual(t, "every message to be published", 200, p.count, patiently)
+			b.awaitStats(t, "the completion of every row", outboxstore.Stats{})
 		})
 	}
 }

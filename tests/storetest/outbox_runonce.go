@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -25,6 +26,30 @@ func forwarder(t testing.TB, source outboxstore.Source, publisher message.Publis
 	f, err := outboxstore.NewForwarder(source, publisher, cfg)
 	require.NoError(t, err)
 	return f
+}
+
+// runOnceAndCount forwards one batch, and returns an error unless the broker then has want messages.
+func runOnceAndCount(t *testing.T, f *outboxstore.Forwarder, p *broker, want int) error {
+	if _, err := f.RunOnce(t.Context()); err != nil {
+		return err
+	}
+	if got := p.count(); got != want {
+		return fmt.Errorf("published %d messages, want %d", got, want)
+	}
+	return nil
+}
+
+// awaitBrokerError calls RunOnce until it fails with errBroker, which needs a row whose backoff has ended.
+func awaitBrokerError(t *testing.T, f *outboxstore.Forwarder) {
+	t.Helper()
+
+	testutil.EventuallyNoError(t, "a failed publish", func() error {
+		published, err := f.RunOnce(t.Context())
+		if errors.Is(err, errBroker) {
+			return nil
+		}
+		return errors.Join(fmt.Errorf("RunOnce published %d messages", published), err)
+	}, patiently)
 }
 
 // failing returns a function for broker.fail that returns err for the given message IDs.
@@ -126,7 +151,15 @@ func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	assert.Zero(t, n, "the key waits for its head")
 
-	within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return err == nil && p.has("behind") }, "the dead row lets its key go on")
+	testutil.EventuallyNoError(t, "the message behind the dead one to be published", func() error {
+		if _, err := f.RunOnce(t.Context()); err != nil {
+			return err
+		}
+		if !p.has("behind") {
+			return errors.New(p.describe())
+		}
+		return nil
+	}, patiently)
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, b.stats(t))
 	assert.Equal(t, 5, p.attempts())
 }
@@ -149,18 +182,18 @@ func unclassifiedFailureIsARejectionOnlyBesideASuccess(t *testing.T, b *outboxBe
 
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1, MaxPause: time.Millisecond})
 	for range 5 { // while no other message succeeds, it is retried and never becomes dead
-		within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return errors.Is(err, errBroker) }, "it is tried")
+		awaitBrokerError(t, f)
 	}
 
 	assert.Equal(t, outboxstore.Stats{Pending: 2}, b.stats(t))
 	i := 0
-	within(t, patience, func() bool {
+	testutil.Eventually(t, "the message behind the poison message to be published", func() bool {
 		i++
 		b.add(t, envelope(fmt.Sprint("good ", i)))
 		_, err := f.RunOnce(t.Context())
 		require.NoError(t, err)
 		return p.has("behind")
-	}, "judged when both are due at a time")
+	}, patiently, testutil.Showing(p.describe))
 
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, b.stats(t))
 }
@@ -249,10 +282,15 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 			return
 		}
 
-		within(t, patience, func() bool {
-			_, err := forwarder(t, b, &broker{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
-			return err == nil && b.stats(t) == outboxstore.Stats{}
-		}, "the rows are out of the way")
+		testutil.EventuallyNoError(t, "an empty outbox for the next round", func() error {
+			if _, err := forwarder(t, b, &broker{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context()); err != nil {
+				return err
+			}
+			if stats := b.stats(t); stats != (outboxstore.Stats{}) {
+				return fmt.Errorf("the outbox has %+v", stats)
+			}
+			return nil
+		}, patiently)
 	}
 }
 
@@ -268,17 +306,16 @@ func outageSpendsNothing(t *testing.T, b *outboxBench) {
 
 		f := forwarder(t, b, down, outboxstore.ForwarderConfig{MaxPause: time.Millisecond})
 		for range 6 {
-			within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return errors.Is(err, errBroker) }, "it is tried")
+			awaitBrokerError(t, f)
 		}
 
 		assert.LessOrEqual(t, down.attempts(), 100, "not the whole batch is tried")
 		assert.Equal(t, outboxstore.Stats{Pending: 40}, b.stats(t))
 
 		p := &broker{}
-		within(t, patience, func() bool {
-			_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
-			return err == nil && p.count() == 40
-		}, "everything is published")
+		testutil.EventuallyNoError(t, "every message to be published", func() error {
+			return runOnceAndCount(t, forwarder(t, b, p, outboxstore.ForwarderConfig{}), p, 40)
+		}, patiently)
 
 		for _, row := range b.list(t, outboxstore.Filter{}) {
 			assert.Zero(t, row.Rejections)

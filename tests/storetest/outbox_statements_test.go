@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -107,11 +108,11 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, 1, changed.Changed)
 
-			require.Eventually(t, func() bool {
+			testutil.EventuallyEqual(t, "the purge of the published row", 1, func() int64 {
 				n, err := s.Purge(context.Background(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 				require.NoError(t, err)
-				return n == 1
-			}, time.Minute, time.Millisecond)
+				return n
+			})
 		})
 	}
 }

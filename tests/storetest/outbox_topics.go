@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -114,7 +115,10 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 	_, err = b.Complete(t.Context(), leases(first), true)
 	require.NoError(t, err)
 	var second []outboxstore.Claimed
-	within(t, patience, func() bool { second = b.claimOnly(t, onlyB, 10); return len(second) > 0 }, "the key continues")
+	testutil.Eventually(t, "a claim of the key's next row", func() bool {
+		second = b.claimOnly(t, onlyB, 10)
+		return len(second) > 0
+	}, patiently)
 	assert.Equal(t, []string{"2"}, ids(second))
 	assert.Empty(t, b.claimOnly(t, onlyA, 10))
 }
@@ -160,7 +164,7 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 
 	for round := range 3 { // after the first round, the forwarders have finished their initial claims
 		b.add(t, onTopic("a", fmt.Sprint("a", round), ""), onTopic("b", fmt.Sprint("b", round), ""), onTopic("c", fmt.Sprint("c", round), ""))
-		within(t, patience, func() bool { return all.count() == 3*(round+1) }, "a commit wakes every forwarder")
+		testutil.EventuallyEqual(t, "a commit to wake every forwarder", 3*(round+1), all.count, patiently)
 	}
 
 	var want []string
@@ -171,6 +175,6 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	}
 
 	b.add(t, batch...)
-	within(t, patience, func() bool { return all.count() == 18 }, "the key passes from forwarder to forwarder")
+	testutil.EventuallyEqual(t, "the key to pass from forwarder to forwarder", 18, all.count, patiently)
 	assert.Equal(t, want, all.ids()[9:])
 }

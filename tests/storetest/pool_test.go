@@ -3,8 +3,8 @@ package storetest_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jmoiron/sqlx"
@@ -80,6 +80,12 @@ func (p pool) requireIdle(t testing.TB) {
 		testutil.RequireIdle(t, p.db)
 		return
 	}
+
 	// pgx takes up to 15 s to close a broken connection after its release.
-	require.Eventually(t, func() bool { return p.native.Stat().AcquiredConns() == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+	testutil.EventuallyNoError(t, "the release of every connection", func() error {
+		if acquired := p.native.Stat().AcquiredConns(); acquired != 0 {
+			return fmt.Errorf("a connection leaked: %d are in use", acquired)
+		}
+		return nil
+	})
 }

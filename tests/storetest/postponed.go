@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -62,7 +63,7 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), twin, 2*moment)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	assert.Equal(t, p.UUID, msg.UUID)
 	assert.Equal(t, p.Payload, []byte(msg.Payload))
 	assert.Equal(t, p.Metadata, map[string]string(msg.Metadata))
@@ -70,7 +71,7 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 
 	b.done(t, msg)
 
-	msg = receive(t, messages)
+	msg = awaitDelivery(t, messages)
 	assert.Equal(t, twin.Key, keyOf(t, msg))
 
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
@@ -79,7 +80,7 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 
 	msg.Ack()
 	b.postpone(t, t.Context(), tombstone, moment)
-	msg = receive(t, messages)
+	msg = awaitDelivery(t, messages)
 	assert.Nil(t, []byte(msg.Payload))
 	assert.Equal(t, tombstone.Metadata, map[string]string(msg.Metadata))
 
@@ -97,7 +98,7 @@ func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 	require.Equal(t, inbox.Fresh, outcome)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	outcome, err = b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Duplicate, outcome)
@@ -112,13 +113,13 @@ func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 	first := b.take(t, parcel("a"))[0]
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for n := 1; n < 4; n++ {
-		msg := receive(t, messages)
+		msg := awaitDelivery(t, messages)
 		require.Equal(t, "a", msg.UUID)
 		require.Equal(t, n, b.postpone(t, msg.Context(), redelivered(t, msg), moment))
 		msg.Ack()
 	}
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
@@ -150,7 +151,7 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 	failures := 0
 	deadline := time.Now().Add(patience)
 	for len(order) < len(all) {
-		msg := receive(t, messages)
+		msg := awaitDelivery(t, messages)
 
 		// x0 keeps failing until y0 has run, because y0 can start later than two backoffs.
 		if msg.UUID == "x0" && (failures < 2 || (len(order) == 0 && time.Now().Before(deadline))) {
@@ -194,14 +195,14 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	for _, want := range []string{"x0", "x1", "x2"} {
-		msg := receive(t, messages)
+		msg := awaitDelivery(t, messages)
 		require.Equal(t, want, msg.UUID)
 		require.True(t, behind("x3"), "while one of them is handled")
 		b.done(t, msg)
 	}
 
-	b.done(t, receive(t, messages))
-	require.Eventually(t, func() bool { return !behind("x4") }, patience, time.Millisecond)
+	b.done(t, awaitDelivery(t, messages))
+	testutil.Eventually(t, "the ordering key to be unblocked", func() bool { return !behind("x4") }, patiently)
 	b.requireEffects(t, "x0", "x1", "x2", "x3")
 }
 
@@ -230,7 +231,7 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 
 	require.NoError(t, b.postponer().Retire(t.Context(), plainKey("x0")))
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	b.done(t, receive(t, messages)) // x1
+	b.done(t, awaitDelivery(t, messages)) // x1
 
 	b.postpone(t, t.Context(), ordered("y0"), never)
 	_, err = b.handle(b.second, plainKey("y0"), nil) // as if the process crashed before calling Retire
@@ -257,7 +258,7 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 	b.take(t, parcel("held"))
 	stale, _, closeIt := receiveExpiring(t, b.StoredStore, minLease)
 	others, _ := subscribe(t, b.second, quick())
-	msg := receive(t, others)
+	msg := awaitDelivery(t, others)
 
 	_, _, err = b.postponer().Postpone(context.WithoutCancel(stale.Context()), redelivered(t, stale), func(int) time.Duration { return never })
 	require.ErrorIs(t, err, inbox.ErrInFlight)
@@ -277,10 +278,10 @@ func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), failed("a"), moment)
 	messages, closeIt := subscribe(t, b.StoredStore, quick())
 	for range 3 {
-		receive(t, messages).Nack()
+		awaitDelivery(t, messages).Nack()
 	}
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	rows := b.waiting(t, inboxstore.DeadFilter{})
 	require.Len(t, rows, 1)
 	assert.Equal(t, "away after 1", fmt.Sprint(rows[0].LastError, " after ", rows[0].Attempts))

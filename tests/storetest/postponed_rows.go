@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -86,7 +87,7 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 4 {
-		b.done(t, receive(t, messages))
+		b.done(t, awaitDelivery(t, messages))
 	}
 
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
@@ -132,12 +133,12 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 2 {
-		msg := receive(t, messages)
+		msg := awaitDelivery(t, messages)
 		b.postpone(t, msg.Context(), redelivered(t, msg), moment)
 		msg.Ack()
 	}
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	p := redelivered(t, msg)
 	require.True(t, inboxstore.WasAccepted(msg.Context(), p.Key))
 
@@ -158,7 +159,7 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 
 	e.Message.UUID = "b"
 	b.take(t, e)
-	msg = receive(t, messages)
+	msg = awaitDelivery(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
 	_, err = store.GiveUpAll(t.Context(), inboxstore.DeadFilter{})
@@ -178,11 +179,12 @@ func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 	b.postpone(t, t.Context(), failed("b"), never)
 
-	require.Eventually(t, func() bool { // SQLite's clock has a resolution of one millisecond
+	// SQLite's clock has a resolution of one millisecond.
+	testutil.Eventually(t, "the purge of the inbox row", func() bool {
 		n, err := b.StoredStore.(purger).Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
 		require.NoError(t, err)
 		return n > 0
-	}, patience, time.Millisecond)
+	}, patiently)
 
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 	b.requireEffects(t, "a")
@@ -229,7 +231,7 @@ func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 	}
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
 
@@ -238,7 +240,7 @@ func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 
 	_, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
-	msg = receive(t, messages)
+	msg = awaitDelivery(t, messages)
 	require.Equal(t, "x1", msg.UUID)
 
 	b.done(t, msg)

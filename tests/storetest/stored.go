@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -156,13 +157,12 @@ func (b *storedBench) take(t testing.TB, envelopes ...inboxstore.Envelope) []inb
 // requireStored waits until the consumer's message counts in each state equal want.
 func (b *storedBench) requireStored(t testing.TB, want inboxstore.Stored) {
 	t.Helper()
-	var got inboxstore.Stored
-	require.Eventually(t, func() bool {
-		var err error
-		got, err = b.Stored(context.Background(), consumer)
+
+	testutil.EventuallyEqual(t, "the counts of stored messages", want, func() inboxstore.Stored {
+		got, err := b.Stored(context.Background(), consumer)
 		require.NoError(t, err)
-		return got == want
-	}, patience, 5*time.Millisecond, "want %+v", want)
+		return got
+	}, patiently)
 }
 
 // quick returns a subscriber configuration with short poll and retry intervals.
@@ -184,6 +184,12 @@ func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig)
 	closeIt = func() { require.NoError(t, s.Close()) }
 	t.Cleanup(closeIt)
 	return messages, closeIt
+}
+
+// awaitDelivery returns the next message of a subscription.
+func awaitDelivery(t testing.TB, messages <-chan *message.Message) *message.Message {
+	t.Helper()
+	return testutil.Receive(t, "a delivery from the durable inbox", messages, patiently)
 }
 
 // receiveExpiring returns a delivery whose lease expires within twice the returned duration, because

@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -137,7 +138,7 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 			})
 		})
 
-		<-staged
+		testutil.Receive(t, "the first Accept", staged, patiently)
 
 		answer := ask(func() inboxstore.Outcome {
 			results, err := b.second.AcceptOwn(context.Background(), parcel(id), parcel(id+"+"))
@@ -150,7 +151,7 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 
 		requireBlocked(t, b.bench, 1, answer)
 		close(finish)
-		assert.Equal(t, outcome.want, receive(t, answer))
+		assert.Equal(t, outcome.want, testutil.Receive(t, "the second Accept", answer, patiently))
 
 		wg.Wait()
 	}

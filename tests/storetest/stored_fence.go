@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // A broker delivery of an accepted message is a duplicate, whether that message is pending, running
@@ -26,7 +27,7 @@ func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 
 	skip()
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	skip()
 
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
@@ -45,7 +46,7 @@ func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	outcome, err := b.handle(b.second, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
@@ -58,7 +59,7 @@ func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 func deadMessageMayComeAgain(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, closeIt := subscribe(t, b.StoredStore, quick())
-	b.bury(t, receive(t, messages))
+	b.bury(t, awaitDelivery(t, messages))
 	closeIt()
 	outcome, err := b.handle(b.second, plainKey("a"), nil)
 	require.NoError(t, err)
@@ -88,7 +89,7 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	b.take(t, first)
 	messages, closeIt := subscribe(t, b.StoredStore, quick())
 
-	b.bury(t, receive(t, messages))
+	b.bury(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
 
 	rows, err := b.StoredStore.(DeadLetters).ListDead(t.Context(), inboxstore.DeadFilter{})
@@ -107,7 +108,7 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	result := b.take(t, fixed)[0]
 	require.Equal(t, yes, result.Outcome)
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	assert.Equal(t, "fixed", string(msg.Payload))
 
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
@@ -129,7 +130,7 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	_, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error { return errUndo })
 	require.ErrorIs(t, err, errUndo)
 
@@ -152,7 +153,7 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	first.OccurredAt = time.Now()
 	b.take(t, first)
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	b.bury(t, receive(t, messages))
+	b.bury(t, awaitDelivery(t, messages))
 	last := message.Metadata{"content-type": "text/new"}
 	require.NoError(t, b.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "orders", Metadata: last, Error: "no use"}))
 	letters := b.StoredStore.(DeadLetters)
@@ -166,7 +167,7 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	require.Equal(t, last, msg.Metadata)
 
 	b.done(t, msg)
@@ -180,7 +181,7 @@ func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 	require.True(t, abandoned)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	_, err = b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 
@@ -196,12 +197,12 @@ func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	b.take(t, parcels(3)...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	handled := receive(t, messages)
+	handled := awaitDelivery(t, messages)
 	_, err := b.handle(b.StoredStore, keyOf(t, handled), nil)
 	require.NoError(t, err)
 
 	handled.Ack()
-	held := receive(t, messages)
+	held := awaitDelivery(t, messages)
 	defer held.Nack()
 
 	requireOnePurged(t, b, inboxstore.Retention{Stored: time.Microsecond})
@@ -227,11 +228,11 @@ func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 
-	b.done(t, receive(t, messages))
+	b.done(t, awaitDelivery(t, messages))
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 	require.Equal(t, yes, b.take(t, e)[0].Outcome)
 
-	b.done(t, receive(t, messages))
+	b.done(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 }
 
@@ -245,7 +246,7 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 	again.IdempotencyKey = "k"
 	messages, _ := subscribe(t, b.StoredStore, quick())
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
 		answer := ask(func() []inboxstore.Outcome {
 			results, err := b.second.AcceptOwn(context.Background(), e, again)
@@ -253,7 +254,7 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 			_, outcomes := acceptedIDs(results)
 			return outcomes
 		})
-		assert.Equal(t, []inboxstore.Outcome{no, no}, receive(t, answer))
+		assert.Equal(t, []inboxstore.Outcome{no, no}, testutil.Receive(t, "the second Accept", answer, patiently))
 		return nil
 	})
 	require.NoError(t, err)
@@ -310,8 +311,8 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
-	first := receive(t, messages)
-	second := receive(t, messages)
+	first := awaitDelivery(t, messages)
+	second := awaitDelivery(t, messages)
 
 	keys := []inbox.Key{plainKey("broker"), keyOf(t, first), plainKey(second.UUID), keyOf(t, second)}
 	want := []inbox.Outcome{inbox.Fresh, inbox.Fresh, inbox.Duplicate, inbox.Fresh}
@@ -341,7 +342,7 @@ func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	for range 2 {
 		_, err := b.handle(b.StoredStore, keyOf(t, msg), func(ctx context.Context) error {
 			assert.NoError(t, b.effectOn(ctx, b.work, "half done"))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -33,7 +34,7 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	assert.Equal(t, e.Message.Payload, msg.Payload)
 	assert.Equal(t, e.Message.Metadata, msg.Metadata)
 
@@ -59,7 +60,7 @@ func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
 	b.take(t, parcels(3)...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 3 {
-		receive(t, messages).Ack()
+		awaitDelivery(t, messages).Ack()
 	}
 
 	b.requireStored(t, inboxstore.Stored{})
@@ -73,9 +74,9 @@ func nackComesAgainAndNeverDies(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 20 {
-		receive(t, messages).Nack()
+		awaitDelivery(t, messages).Nack()
 	}
-	b.done(t, receive(t, messages))
+	b.done(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
@@ -99,7 +100,7 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	cfg.Lease = lease
 	cfg.Poll = lease / 10 // on SQLite, constant claims would keep the write lock from the renewals
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
-	first := receive(t, messages) // the second message waits for the only worker
+	first := awaitDelivery(t, messages) // the second message waits for the only worker
 
 	_, err := b.handle(b.StoredStore, keyOf(t, first), func(context.Context) error { return errUndo })
 	if err != nil {
@@ -137,7 +138,7 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	closeIt()
 	messages, closeIt = subscribe(t, b.StoredStore, quick()) // process the remaining messages under a long lease
 	for range left {
-		b.done(t, receive(t, messages))
+		b.done(t, awaitDelivery(t, messages))
 	}
 
 	closeIt()
@@ -174,7 +175,7 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 		case msg = <-streams[1]:
 			store = b.second
 		case <-time.After(patience):
-			require.FailNow(t, "nothing came")
+			require.FailNow(t, "no delivery", "waited %s for either subscriber; handled by key: %v", patience, next)
 		}
 
 		require.Equal(t, fmt.Sprint(next[msg.UUID[0]]), msg.UUID[1:], "of key %c", msg.UUID[0])
@@ -206,7 +207,7 @@ func oldestDueFirst(t *testing.T, b *storedBench) {
 	b.take(t, all...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for _, want := range []string{"5", "4", "3", "2", "1"} {
-		msg := receive(t, messages)
+		msg := awaitDelivery(t, messages)
 		require.Equal(t, want, msg.UUID)
 		msg.Ack()
 	}
@@ -219,7 +220,7 @@ func commitWakesTheSubscriber(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	for i := range 3 {
 		b.take(t, parcel(fmt.Sprint(i)))
-		receive(t, messages).Ack()
+		awaitDelivery(t, messages).Ack()
 	}
 }
 
@@ -230,18 +231,22 @@ func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.CloseTimeout = patience
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	closed := ask(func() error { closeIt(); return nil })
 
-	within(t, patience, func() bool {
+	testutil.EventuallyNoError(t, "a claim or the release of the waiting messages", func() error {
 		stored, err := b.Stored(context.Background(), consumer)
 		require.NoError(t, err)
-		return stored == inboxstore.Stored{Accepted: 4, Leased: 1} || stored.Leased > 1
-	}, "nothing moved")
+
+		if stored != (inboxstore.Stored{Accepted: 4, Leased: 1}) && stored.Leased <= 1 {
+			return fmt.Errorf("the inbox has %+v", stored)
+		}
+		return nil
+	}, patiently)
 
 	require.NoError(t, msg.Context().Err(), "its handler may go on")
 	b.done(t, msg)
-	require.NoError(t, receive(t, closed))
+	require.NoError(t, testutil.Receive(t, "Close to return", closed, patiently))
 	_, more := <-messages
 	require.False(t, more, "closed, and nothing was handed out")
 	b.requireStored(t, inboxstore.Stored{Accepted: 4})
@@ -253,7 +258,7 @@ func consumersHaveQueuesOfTheirOwn(t *testing.T, b *storedBench) {
 	other.Consumer = "audit"
 	b.take(t, other, parcel("mine"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	require.Equal(t, "mine", receive(t, messages).UUID)
+	require.Equal(t, "mine", awaitDelivery(t, messages).UUID)
 
 	select {
 	case msg := <-messages:
@@ -276,11 +281,11 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 	b.take(t, late, soon, now)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	require.Equal(t, "now", msg.UUID)
 
 	msg.Ack()
-	msg = receive(t, messages)
+	msg = awaitDelivery(t, messages)
 	require.Equal(t, "soon", msg.UUID)
 	assert.False(t, time.Now().Before(soon.DueAt))
 
@@ -312,10 +317,10 @@ func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.Workers = 3
 	messages, _ := subscribe(t, b.StoredStore, cfg)
-	running := receive(t, messages)
+	running := awaitDelivery(t, messages)
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET due_at = occurred_at WHERE state = 'accepted'`))
 
-	free := receive(t, messages)
+	free := awaitDelivery(t, messages)
 	require.Equal(t, "free", free.UUID)
 
 	b.done(t, free)
@@ -324,6 +329,6 @@ func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	require.EqualValues(t, 1, stored.Accepted, "the blocked message must not be claimed")
 
 	b.done(t, running)
-	b.done(t, receive(t, messages))
+	b.done(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 }

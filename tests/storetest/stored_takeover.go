@@ -23,7 +23,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 
-	msg := receive(t, messages) // arrives after the first lease has expired
+	msg := awaitDelivery(t, messages) // arrives after the first lease has expired
 	begin := func(end error, others ...inbox.Key) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			outcomes, err := b.TryBeginBatch(ctx, append([]inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)}, others...))
@@ -41,7 +41,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	old.Ack()
 	closeOld() // or it would compete for the next message
 	b.take(t, parcel("b"))
-	other := receive(t, messages)
+	other := awaitDelivery(t, messages)
 	begin(nil, keyOf(t, other))
 	other.Ack()
 
@@ -55,7 +55,7 @@ func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
 	second, _ := subscribe(t, b.second, quick())
-	msg := receive(t, second) // arrives after the first lease has expired
+	msg := awaitDelivery(t, second) // arrives after the first lease has expired
 
 	outcome, err := b.handle(b.StoredStore, keyOf(t, old), nil)
 	require.NoError(t, err)
@@ -82,7 +82,7 @@ func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 func staleLeasedHandlerSendsNothing(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	defer msg.Nack()
 
 	outbox := outboxstore.New(b.work)

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // A stored message whose metadata cannot be decoded becomes dead, keeps its metadata, and does not
@@ -33,20 +35,28 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages)
+	msg := awaitDelivery(t, messages)
 	require.Equal(t, "behind", msg.UUID)
 
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{Dead: 2})
 
-	require.Eventually(t, func() bool {
+	// The dead messages keep their metadata, and the redundant retry is deleted.
+	testutil.EventuallyNoError(t, "only two dead rows with undecodable metadata", func() error {
 		var states []string
 		err := b.work.Do(t.Context(), func(ctx context.Context) (err error) {
 			states, err = query[string](ctx, b.work, "SELECT state FROM "+table+" WHERE metadata = 'no JSON'")
 			return err
 		})
-		return err == nil && slices.Equal(states, []string{"dead", "dead"})
-	}, patience, 10*time.Millisecond, "the dead messages keep their metadata, and the redundant retry is deleted")
+		if err != nil {
+			return err
+		}
+
+		if !slices.Equal(states, []string{"dead", "dead"}) {
+			return fmt.Errorf("their states are %q", states)
+		}
+		return nil
+	}, patiently)
 
 	dead, err := operator.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: consumer, Error: "cannot be decoded"})
 	require.NoError(t, err)
@@ -58,7 +68,7 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 	for _, row := range dead {
 		_, err = editor.EditDead(t.Context(), row.Seq, inboxstore.Edit{Metadata: map[string]string{"a": "b"}, By: "operator"})
 		require.NoError(t, err)
-		msg = receive(t, messages)
+		msg = awaitDelivery(t, messages)
 		require.Equal(t, message.Metadata{"a": "b"}, msg.Metadata)
 		b.done(t, msg)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -79,7 +80,7 @@ func rollsBackOnGoexit(t *testing.T, b *bench) {
 		t.Error("Do returned")
 	}()
 
-	receive(t, done)
+	testutil.Receive(t, "the goroutine to end", done, patiently)
 	b.requireEffects(t)
 }
 
