@@ -24,10 +24,12 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	for _, d := range claimDatabases {
 		t.Run(d.name, func(t *testing.T) {
 			work := d.prepare(t)(t)
+
 			claimtest.Bytes(t, outboxstore.New(work))
 			claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
 		})
 	}
+
 	t.Run("memory", func(t *testing.T) { claimtest.Bytes(t, outboxstore.NewMemory(uow.NewMemory())) })
 }
 
@@ -36,6 +38,7 @@ func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			work := d.prepare(t)(t)
+
 			claimtest.ScheduledKeys(t, outboxstore.New(work))
 			claimtest.ScheduledKeys(t, claimtest.Inbox(work, "billing"))
 		})
@@ -76,11 +79,19 @@ func TestC3_DialectWithoutKeyMark(t *testing.T) {
 	keyless := regexp.MustCompile(`(?s)-- name: claim_keyless\n.*?;\n`).FindString(claims)
 	require.NotEmpty(t, keyless)
 
-	unmarked := strings.NewReplacer(keyless, keyless, "$13::bigint", "-1", ", (SELECT min(seq) FROM keys)", "", "claimed.*, NULL::bigint", "claimed.*")
+	unmarked := strings.NewReplacer(
+		keyless, keyless, // claim_keyless stays unchanged
+		"$13::bigint", "-1",
+		", (SELECT min(seq) FROM keys)", "",
+		"claimed.*, NULL::bigint", "claimed.*",
+	)
 	files["stored.sql"].Data = []byte(head + "-- name: claim_bounded" + unmarked.Replace(claims))
+
 	own := dialect.Postgres
 	own.SQL = files
+
 	open := database{driver: "pgx", dialect: own}.prepare(t)
+
 	claimtest.FirstKey(t, claimtest.Inbox(open(t), "billing"))
 	claimtest.ScheduledKeys(t, claimtest.Inbox(open(t), "shipping"))
 }

@@ -1,7 +1,6 @@
 package storetest
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -15,56 +14,77 @@ import (
 )
 
 func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
-	bury := func() int64 {
-		t.Helper()
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{
-			Consumer: consumer, MessageID: "m", Topic: "orders", Payload: []byte("{rate}"), Metadata: map[string]string{"k": "v"}, Error: "no rate", Attempts: 3,
-		}))
-		rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Len(t, rows, 1)
-		return rows[0].Seq
-	}
+	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+		Consumer: consumer, MessageID: "m", Topic: "orders", Payload: []byte("{rate}"), Metadata: map[string]string{"k": "v"}, Error: "no rate", Attempts: 3,
+	}))
+	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Len(t, dead, 1)
 
 	messages, _ := subscribe(t, store, quick())
-	changed, err := store.EditDead(t.Context(), bury(), inbox.Edit{Payload: []byte(`{"rate":1}`), By: "ann"})
+	changed, err := store.EditDead(t.Context(), dead[0].Seq, inbox.Edit{Payload: []byte(`{"rate":1}`), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
 
 	msg := awaitDelivery(t, messages)
-	require.Equal(t, `m {"rate":1} v`, msg.UUID+" "+string(msg.Payload)+" "+msg.Metadata["k"])
+	require.Equal(t, "m", msg.UUID)
+	require.Equal(t, `{"rate":1}`, string(msg.Payload))
+	require.Equal(t, "v", msg.Metadata["k"])
 
 	msg.Ack()
 	awaitFindings(t, "the edited message to be processed", store, "m", func(found []inbox.Finding) bool {
 		return found[0].State == inbox.StateHandled
 	})
 
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "processed by consumer billing at T; a redelivery is skipped", "edited for consumer billing by ann at T; the original is #N")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"},
+		"processed by consumer billing at T; a redelivery is skipped",
+		"edited for consumer billing by ann at T; the original is #N")
 
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
-	row, err := store.ReadEdited(t.Context(), found[1].Seq)
-	require.NoError(t, err)
-	require.Equal(t, "billing {rate} v no rate ann", row.Consumer+" "+string(row.Envelope.Message.Payload)+" "+row.Envelope.Message.Metadata["k"]+" "+row.LastError+" "+row.By)
+	originalSeq := found[1].Seq
 
-	n, err := store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
-	require.NoError(t, err)
-	require.LessOrEqual(t, n, int64(1), "that of the message itself")
+	t.Run("the original can be read", func(t *testing.T) {
+		row, err := store.ReadEdited(t.Context(), originalSeq)
+		require.NoError(t, err)
 
-	_, err = store.ReadEdited(t.Context(), found[1].Seq)
-	require.NoError(t, err, "it is kept for longer than what was handled")
-	_, err = store.ReadEdited(t.Context(), 1<<40)
-	require.ErrorIs(t, err, inboxstore.ErrNoRow)
+		require.Equal(t, "billing", row.Consumer)
+		require.Equal(t, "{rate}", string(row.Envelope.Message.Payload))
+		require.Equal(t, "v", row.Envelope.Message.Metadata["k"])
+		require.Equal(t, "no rate", row.LastError)
+		require.Equal(t, "ann", row.By)
+	})
 
-	// Editing a row that is not a dead message changes nothing.
-	changed, err = store.EditDead(t.Context(), 1<<40, inbox.Edit{Payload: []byte("x"), By: "ann"})
-	require.NoError(t, err)
-	require.Equal(t, inboxstore.Changed{Asked: 1}, changed)
+	t.Run("the original outlasts the processed message", func(t *testing.T) {
+		n, err := store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, purgeLimit)
+		require.NoError(t, err)
+		require.LessOrEqual(t, n, int64(1), "only the processed message may be purged")
 
-	for _, faulty := range []inbox.Edit{{By: "ann"}, {Payload: []byte{}}, {Payload: []byte{}, By: "a\nb"}, {Metadata: map[string]string{"k": "\x00"}, By: "ann"}} {
-		_, err = store.EditDead(t.Context(), 1, faulty)
-		require.ErrorContains(t, err, "inbox: ", "%+v", faulty)
-	}
+		_, err = store.ReadEdited(t.Context(), originalSeq)
+		require.NoError(t, err)
+	})
+
+	t.Run("an unknown row is neither read nor edited", func(t *testing.T) {
+		_, err := store.ReadEdited(t.Context(), unknownSeq)
+		require.ErrorIs(t, err, inboxstore.ErrNoRow)
+
+		changed, err := store.EditDead(t.Context(), unknownSeq, inbox.Edit{Payload: []byte("x"), By: "ann"})
+		require.NoError(t, err)
+		require.Equal(t, inboxstore.Changed{Asked: 1}, changed)
+	})
+
+	t.Run("an invalid edit is rejected", func(t *testing.T) {
+		const anySeq = 1
+		for name, edit := range map[string]inbox.Edit{
+			"no change":                {By: "ann"},
+			"no editor":                {Payload: []byte{}},
+			"line break in the editor": {Payload: []byte{}, By: "a\nb"},
+			"NUL in the metadata":      {Metadata: map[string]string{"k": "\x00"}, By: "ann"},
+		} {
+			_, err := store.EditDead(t.Context(), anySeq, edit)
+			require.ErrorContains(t, err, "inbox: ", name)
+		}
+	})
 }
 
 func messageIsEditedTwice(t *testing.T, store FindingInbox) {
@@ -72,13 +92,14 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "auditing", MessageID: "m", Payload: []byte(text), Error: "no rate", Attempts: 1}))
 		rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
+
 		changed, err := store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{Metadata: map[string]string{"by": "hand"}, By: "ann"})
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
 
 		changed, err = store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{Payload: []byte{}, By: "bob"})
 		require.NoError(t, err)
-		require.Zero(t, changed.Changed, "it waits, and is dead no more")
+		require.Zero(t, changed.Changed, "the message is no longer dead")
 
 		if text == "first" { // process and purge the message, so that it can become dead again
 			s, err := inboxstore.NewSubscriber(store, quick())
@@ -94,7 +115,7 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 			require.NoError(t, s.Close())
 
 			testutil.EventuallyNoError(t, "the purge of all rows but the original", func() error {
-				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, 10)
+				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, purgeLimit)
 				require.NoError(t, err)
 
 				return checkFindings(t, store, "m", func(found []inbox.Finding) bool { return len(found) == 1 })
@@ -105,16 +126,16 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
 
-	var as []string
+	var originals []string
 	for _, f := range found {
 		if f.State == inbox.StateEdited {
 			row, err := store.ReadEdited(t.Context(), f.Seq)
 			require.NoError(t, err)
-			as = append(as, string(row.Envelope.Message.Payload))
+			originals = append(originals, string(row.Envelope.Message.Payload))
 		}
 	}
 
-	require.ElementsMatch(t, []string{"first", "second"}, as)
+	require.ElementsMatch(t, []string{"first", "second"}, originals)
 }
 
 // A consumer name may resemble the suffix that marks the original of an edited message. That
@@ -123,8 +144,9 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 	for _, name := range []string{"billing (as it was before 2026)", "billing (as it was 2)"} {
 		_, _, err := store.Postpone(t.Context(), inbox.Postponed{
 			Key: inbox.Key{Consumer: name, MessageID: "m"}, UUID: "m", Topic: "orders", Error: "no rate",
-		}, func(int) time.Duration { return time.Hour })
+		}, retryAfter(time.Hour))
 		require.NoError(t, err)
+
 		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "retrying in consumer "+name+" (#N), next attempt due at T; failed once: no rate")
 
 		s, ok := store.(*inboxstore.Store)
@@ -149,10 +171,11 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 func delayedMessageIsPublishedNow(t *testing.T, store FindingOutbox) {
 	later := envelope("later")
 	later.DueAt = time.Now().Add(time.Hour)
+
 	results, err := store.AppendOwn(t.Context(), later, envelope("due"))
 	require.NoError(t, err)
 
-	changed, err := store.RetryNow(t.Context(), results[0].Seq, results[1].Seq, 1<<40)
+	changed, err := store.RetryNow(t.Context(), results[0].Seq, results[1].Seq, unknownSeq)
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: 3, Changed: 1}, changed)
 
@@ -190,37 +213,53 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 		require.Equal(t, outboxstore.Changed{Asked: 1, Changed: 1}, changed)
 	}
 
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T",
-		"edited for topic orders by ann at T; the original is #N", "edited for topic orders by ann at T; the original is #N")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"},
+		"pending in the outbox for topic orders (#N), due since T",
+		"edited for topic orders by ann at T; the original is #N",
+		"edited for topic orders by ann at T; the original is #N")
+
 	require.Equal(t, "two", string(claim().Envelope.Message.Payload))
 
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
-	row, err := store.Read(t.Context(), found[1].Seq)
-	require.NoError(t, err)
-	require.Equal(t, "edited orders ann too large payload of m",
-		fmt.Sprint(row.State, " ", row.Envelope.Topic, " ", row.By, " ", row.LastError, " ", string(row.Envelope.Message.Payload)))
 
-	for state, want := range map[outboxstore.State]int{outboxstore.Forwarded: 0, outboxstore.Edited: 2, "": 3} {
-		rows, err := store.List(t.Context(), outboxstore.Filter{State: state})
+	t.Run("the first original can be read", func(t *testing.T) {
+		row, err := store.Read(t.Context(), found[1].Seq)
 		require.NoError(t, err)
-		require.Len(t, rows, want, state)
-	}
 
-	rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Edited, Topic: "orders", Limit: 1})
-	require.NoError(t, err)
-	require.Len(t, rows, 1)
+		require.Equal(t, outboxstore.Edited, row.State)
+		require.Equal(t, "orders", row.Envelope.Topic)
+		require.Equal(t, "ann", row.By)
+		require.Equal(t, "too large", row.LastError)
+		require.Equal(t, "payload of m", string(row.Envelope.Message.Payload))
+	})
 
-	changed, err := store.Edit(t.Context(), found[0].Seq, inbox.Edit{Payload: []byte("x"), By: "ann"})
-	require.NoError(t, err)
-	require.Equal(t, outboxstore.Changed{Asked: 1}, changed, "it is being published")
+	t.Run("the originals are listed as edited", func(t *testing.T) {
+		for state, want := range map[outboxstore.State]int{outboxstore.Forwarded: 0, outboxstore.Edited: 2, "": 3} {
+			rows, err := store.List(t.Context(), outboxstore.Filter{State: state})
+			require.NoError(t, err)
+			require.Len(t, rows, want, state)
+		}
 
-	half := strings.Repeat("x", outboxstore.MaxMetadata/2)
-	for _, large := range []inbox.Edit{
-		{Payload: make([]byte, outboxstore.DefaultMaxPayload+1), By: "ann"}, {Metadata: map[string]string{"a": half, "b": half}, By: "ann"},
-	} {
-		_, err = store.Edit(t.Context(), found[0].Seq, large)
-		require.ErrorIs(t, err, outboxstore.ErrInvalid)
-		require.ErrorContains(t, err, "at most")
-	}
+		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Edited, Topic: "orders", Limit: 1})
+		require.NoError(t, err)
+		require.Len(t, rows, 1)
+	})
+
+	t.Run("a leased message is not edited", func(t *testing.T) {
+		changed, err := store.Edit(t.Context(), found[0].Seq, inbox.Edit{Payload: []byte("x"), By: "ann"})
+		require.NoError(t, err)
+		require.Equal(t, outboxstore.Changed{Asked: 1}, changed, "it is being published")
+	})
+
+	t.Run("an edit cannot exceed the size limits", func(t *testing.T) {
+		half := strings.Repeat("x", outboxstore.MaxMetadata/2)
+		for _, large := range []inbox.Edit{
+			{Payload: make([]byte, outboxstore.DefaultMaxPayload+1), By: "ann"}, {Metadata: map[string]string{"a": half, "b": half}, By: "ann"},
+		} {
+			_, err = store.Edit(t.Context(), found[0].Seq, large)
+			require.ErrorIs(t, err, outboxstore.ErrInvalid)
+			require.ErrorContains(t, err, "at most")
+		}
+	})
 }

@@ -35,13 +35,14 @@ func FuzzD6_Envelope(f *testing.F) {
 			Topic: topic, Message: message.NewMessage(id, payload), Tenant: tenant, IdempotencyKey: key, OrderingKey: lane,
 			ContentType: name, Source: text, OccurredAt: time.UnixMicro(occurred).UTC(), DueAt: time.UnixMicro(1).UTC(),
 		}
-
 		sent.Message.Metadata.Set(name, text)
 
 		for _, s := range stores {
 			if _, err := s.AppendOwn(t.Context(), sent); err != nil {
-				named := errors.Is(err, outboxstore.ErrInvalid) || errors.Is(err, inbox.ErrNoMessageID) || errors.Is(err, inbox.ErrInvalidMessageID)
-				require.True(t, named, "%v", err)
+				isValidationError := errors.Is(err, outboxstore.ErrInvalid) ||
+					errors.Is(err, inbox.ErrNoMessageID) ||
+					errors.Is(err, inbox.ErrInvalidMessageID)
+				require.True(t, isValidationError, "%v", err)
 				require.True(t, utf8.ValidString(err.Error()) && len(err.Error()) < 4096, "%q", err)
 				continue
 			}
@@ -49,11 +50,10 @@ func FuzzD6_Envelope(f *testing.F) {
 			claimed, err := s.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "fuzz", Limit: 2, Lease: time.Minute})
 			require.NoError(t, err)
 			require.Len(t, claimed, 1)
-
 			require.NoError(t, claimed[0].Fault)
 			require.Equal(t, sent, withoutContext(claimed[0].Envelope, sent))
 
-			_, err = s.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, false)
+			_, err = s.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, deleteRows)
 			require.NoError(t, err)
 		}
 	})

@@ -16,14 +16,19 @@ import (
 // A dialect that was copied from the release of row format 3 has scan_stored, and no statements for "reused-" rows.
 func TestF5_EarlierDialectStillFindsAndErases(t *testing.T) {
 	files := fstest.MapFS{}
-	for file, change := range map[string][2]string{
-		"find.sql":        {`(?s)-- name: (reused_queues|find_reused)\n.*?;\n`, ""},
-		"inbox_erase.sql": {`(?s)-- name: scan_messages\n(.*?ELSE 0 END),.*?THEN o\.metadata END`, "-- name: scan_stored\n$1"},
+	for file, change := range map[string]struct{ pattern, replacement string }{
+		"find.sql": {pattern: `(?s)-- name: (reused_queues|find_reused)\n.*?;\n`},
+		"inbox_erase.sql": {
+			pattern:     `(?s)-- name: scan_messages\n(.*?ELSE 0 END),.*?THEN o\.metadata END`,
+			replacement: "-- name: scan_stored\n$1",
+		},
 	} {
 		text, err := fs.ReadFile(dialect.SQLite.SQL, file)
 		require.NoError(t, err)
-		require.Regexp(t, change[0], string(text))
-		files[file] = &fstest.MapFile{Data: regexp.MustCompile(change[0]).ReplaceAll(text, []byte(change[1]))}
+		require.Regexp(t, change.pattern, string(text))
+
+		changed := regexp.MustCompile(change.pattern).ReplaceAll(text, []byte(change.replacement))
+		files[file] = &fstest.MapFile{Data: changed}
 	}
 
 	earlier := dialect.SQLite
@@ -33,6 +38,7 @@ func TestF5_EarlierDialectStillFindsAndErases(t *testing.T) {
 	store := inboxstore.New(database{driver: "sqlite", dialect: earlier}.prepare(t)(t))
 	for id, erasure := range map[string]inbox.Erasure{"a": {Tenant: "acme"}, "b": {MessageID: "b"}} {
 		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: id, Tenant: "acme", Error: "failed"}))
+
 		result, err := store.Erase(t.Context(), erasure)
 		require.NoError(t, err)
 		require.Equal(t, 1, result.Canceled)

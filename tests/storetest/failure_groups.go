@@ -32,9 +32,13 @@ func summary(t *testing.T, found inbox.Failures, err error) (lines []string) {
 }
 
 func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
-	die := func(consumer, id, text string) {
+	bury := func(dead inbox.Dead) {
 		t.Helper()
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: id, Topic: "orders", Error: text, Attempts: 3}))
+
+		dead.Topic = "orders"
+		dead.Attempts = 3
+		require.NoError(t, store.Bury(t.Context(), dead))
+
 		// Wait for the next millisecond, so that each dead message has a distinct timestamp.
 		for died := time.Now().UnixMilli(); time.Now().UnixMilli() == died; {
 			runtime.Gosched()
@@ -42,14 +46,14 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 	}
 
 	for i := range 3 {
-		die("billing", fmt.Sprint("a", i), fmt.Sprintf("order %d: rate is missing\nat billing.go:17", i))
+		bury(inbox.Dead{Consumer: "billing", MessageID: fmt.Sprint("a", i), Error: fmt.Sprintf("order %d: rate is missing\nat billing.go:17", i)})
 	}
+	bury(inbox.Dead{Consumer: "billing", MessageID: "b", Error: "no customer 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1"})
+	bury(inbox.Dead{Consumer: "mailing", MessageID: "a0", Error: "order 7: rate is missing"})
 
-	die("billing", "b", "no customer 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1")
-	die("mailing", "a0", "order 7: rate is missing")
 	_, _, err := store.Postpone(t.Context(), inbox.Postponed{
 		Key: inbox.Key{Consumer: "billing", MessageID: "c"}, UUID: "c", Topic: "payments", Error: "order 12: rate is missing",
-	}, func(int) time.Duration { return time.Hour })
+	}, retryAfter(time.Hour))
 	require.NoError(t, err)
 
 	found, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{})
@@ -64,43 +68,54 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 
 	group := found.Groups[0].Error
 
-	found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Topic: "orders", Group: group})
-	require.Equal(t, []string{"billing: order #: rate is missing: 3 dead, 0 failing, last a2"}, summary(t, found, err))
+	t.Run("groups are filtered", func(t *testing.T) {
+		found, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Topic: "orders", Group: group})
+		require.Equal(t, []string{"billing: order #: rate is missing: 3 dead, 0 failing, last a2"}, summary(t, found, err))
 
-	found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Age: time.Hour})
-	require.Empty(t, summary(t, found, err))
+		found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Age: time.Hour})
+		require.Empty(t, summary(t, found, err))
+	})
 
-	if s, ok := store.(*inboxstore.Store); ok {
-		waiting, err := s.ListWaiting(t.Context(), inboxstore.DeadFilter{Group: group})
+	t.Run("messages are listed by group", func(t *testing.T) {
+		if s, ok := store.(*inboxstore.Store); ok {
+			waiting, err := s.ListWaiting(t.Context(), inboxstore.DeadFilter{Group: group})
+			require.NoError(t, err)
+			require.Len(t, waiting, 1)
+		}
+
+		failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Group: "no customer #"})
 		require.NoError(t, err)
-		require.Len(t, waiting, 1)
-	}
+		require.Empty(t, failing)
 
-	failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Group: "no customer #"})
-	require.NoError(t, err)
-	require.Empty(t, failing)
+		rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2})
+		require.NoError(t, err)
+		require.Len(t, rows, 2)
 
-	rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2})
-	require.NoError(t, err)
-	require.Len(t, rows, 2)
+		rows, err = store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2, After: rows[1].Seq})
+		require.NoError(t, err)
+		require.Len(t, rows, 1)
+	})
 
-	rows, err = store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2, After: rows[1].Seq})
-	require.NoError(t, err)
-	require.Len(t, rows, 1)
+	t.Run("a group is replayed", func(t *testing.T) {
+		changed, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group})
+		require.NoError(t, err)
+		require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 3}, changed)
 
-	changed, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group})
-	require.NoError(t, err)
-	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 3}, changed)
+		found, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+		require.Equal(t, []string{
+			"billing: order #: rate is missing: 0 dead, 1 failing, last c",
+			"billing: no customer #: 1 dead, 0 failing, last b",
+		}, summary(t, found, err), "the replayed messages have not failed since")
+	})
 
-	found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
-	require.Equal(t, []string{"billing: order #: rate is missing: 0 dead, 1 failing, last c", "billing: no customer #: 1 dead, 0 failing, last b"},
-		summary(t, found, err), "what is replayed has not failed since")
-
-	_, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Group: "\x00"})
-	require.ErrorContains(t, err, "DeadFilter.Group")
+	t.Run("an invalid group is rejected", func(t *testing.T) {
+		_, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{Group: "\x00"})
+		require.ErrorContains(t, err, "DeadFilter.Group")
+	})
 }
 
 func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
+	// Each message is rejected once. The first two become dead, and the other two will be retried.
 	for i := range 4 {
 		e := envelope(fmt.Sprint("m", i))
 		if i == 3 {
@@ -118,19 +133,21 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 		require.NoError(t, err)
 	}
 
+	// This message is rejected with a similar error, and then published.
 	_, err := store.AppendOwn(t.Context(), envelope("published"))
 	require.NoError(t, err)
+
 	claim := outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute}
 	claimed, err := store.Claim(t.Context(), claim)
 	require.NoError(t, err)
-
 	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "504 no exchange 4", Allowed: 2}})
 	require.NoError(t, err)
+
 	claimed, err = store.Claim(t.Context(), claim)
 	require.NoError(t, err)
-
-	_, err = store.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, true)
+	_, err = store.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, retainRows)
 	require.NoError(t, err)
+
 	_, err = store.AppendOwn(t.Context(), envelope("waits"))
 	require.NoError(t, err)
 
@@ -138,24 +155,35 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 	require.Len(t, summary(t, found, err), 1)
 
 	g := found.Groups[0]
-	require.Equal(t, "orders # no exchange # 2 2", fmt.Sprint(g.Topic, " ", g.Error, " ", g.Dead, " ", g.Failing))
+	require.Equal(t, "orders", g.Topic)
+	require.Equal(t, "# no exchange #", g.Error)
+	require.EqualValues(t, 2, g.Dead)
+	require.EqualValues(t, 2, g.Failing)
 
-	found, err = store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other", OrderingKey: "other"})
-	require.Len(t, summary(t, found, err), 1, "Tenant and OrderingKey are ignored")
+	t.Run("the tenant and the ordering key are ignored", func(t *testing.T) {
+		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other", OrderingKey: "other"})
+		require.Len(t, summary(t, found, err), 1)
+	})
 
-	rows, err := store.List(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
-	require.NoError(t, err)
-	require.Len(t, rows, 4, "what is published has not failed")
+	t.Run("messages are listed by group", func(t *testing.T) {
+		rows, err := store.List(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
+		require.NoError(t, err)
+		require.Len(t, rows, 4, "the published message is not listed")
+	})
 
-	changed, err := store.RequeueAll(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
-	require.NoError(t, err)
-	require.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
+	t.Run("a group is requeued", func(t *testing.T) {
+		changed, err := store.RequeueAll(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
+		require.NoError(t, err)
+		require.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
 
-	found, err = store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
-	require.Len(t, summary(t, found, err), 1)
-	require.Equal(t, 0, found.Groups[0].Dead)
-	require.Equal(t, 2, found.Groups[0].Failing, "what is requeued has not been refused since")
+		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
+		require.Len(t, summary(t, found, err), 1)
+		require.Equal(t, 0, found.Groups[0].Dead)
+		require.Equal(t, 2, found.Groups[0].Failing, "the requeued messages have not been rejected since")
+	})
 
-	found, err = store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "others"})
-	require.Empty(t, summary(t, found, err))
+	t.Run("another topic has no groups", func(t *testing.T) {
+		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "others"})
+		require.Empty(t, summary(t, found, err))
+	})
 }

@@ -61,6 +61,22 @@ const (
 // patiently gives a wait the suites' timeout, which is longer than the default of testutil.
 var patiently = testutil.Within(patience)
 
+const (
+	unknownSeq = 1 << 40 // a sequence number that no row has
+	purgeLimit = 10      // more rows than a subtest expects one purge to delete
+)
+
+// These are the values of the last argument of [outboxstore.Source.Complete].
+const (
+	retainRows = true
+	deleteRows = false
+)
+
+// retryAfter returns a backoff function with a constant delay.
+func retryAfter(delay time.Duration) func(attempts int) time.Duration {
+	return func(int) time.Duration { return delay }
+}
+
 // bench is a test fixture that holds an initially empty database and records effects. An effect is
 // a named write that stands for a handler's work.
 type bench struct {
@@ -74,6 +90,7 @@ type bench struct {
 func newBench(t *testing.T, work *uow.UnitOfWork, f Features) *bench {
 	t.Helper()
 	require.NoError(t, work.Validate())
+
 	b := &bench{Features: f, work: work}
 	if f.SQL {
 		b.do(t, `CREATE TABLE storetest_effects (name varchar(2000) NOT NULL)`)
@@ -94,6 +111,7 @@ func (b *bench) exec(ctx context.Context, statement string) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = conn.Exec(ctx, statement)
 	return err
 }
@@ -179,11 +197,9 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 	got := b.effects(t)
 	double := 0
 	lost := 0
-
 	for name, n := range got {
 		double += n - want[name]
 	}
-
 	for name := range want {
 		if got[name] == 0 {
 			lost++
@@ -193,12 +209,12 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 	require.Equal(t, want, got, "double=%d lost=%d", double, lost)
 }
 
-// requireBlocked waits until at least n transactions are waiting for a lock, if Features.Waiting is
-// set. It fails the test if any of the done channels yields a result.
-func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
+// requireBlocked waits until as many transactions are waiting for a lock as there are done channels, if
+// Features.Waiting is set. It fails the test if any of the channels yields a result.
+func requireBlocked[T any](t *testing.T, b *bench, done ...<-chan T) {
 	t.Helper()
 
-	waits := time.After(moment) // without Features.Waiting, this is the only evidence of blocking
+	timeout := time.After(moment) // without Features.Waiting, this is the only evidence of blocking
 
 	if b.Waiting != "" {
 		testutil.EventuallyNoError(t, "transactions that wait for a lock", func() error {
@@ -209,8 +225,8 @@ func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 			})
 			require.NoError(t, err)
 
-			if len(waiting) != 1 || waiting[0] < n {
-				return fmt.Errorf("Features.Waiting returned %v, want at least %d", waiting, n)
+			if len(waiting) != 1 || waiting[0] < len(done) {
+				return fmt.Errorf("Features.Waiting returned %v, want at least %d", waiting, len(done))
 			}
 			return nil
 		}, patiently)
@@ -220,8 +236,8 @@ func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 		select {
 		case v := <-c:
 			require.Fail(t, "did not wait", "%v", v)
-		case <-waits:
-			waits = closed // all channels share one timeout
+		case <-timeout:
+			timeout = closed // all channels share one timeout
 		}
 	}
 }

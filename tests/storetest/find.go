@@ -110,6 +110,7 @@ func Find(t *testing.T, h FindHarness) {
 	})
 }
 
+// variable matches the timestamps and sequence numbers in the description of a finding.
 var variable = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|#\d+`)
 
 // requireFound checks the descriptions that a lookup returns. It replaces timestamps with T and
@@ -126,6 +127,7 @@ func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 			if text[0] == '#' {
 				return "#N"
 			}
+
 			at, err := time.Parse(time.RFC3339, text)
 			require.NoError(t, err)
 			require.WithinDuration(t, time.Now(), at, 2*time.Hour, "%s", f)
@@ -155,8 +157,7 @@ func awaitFindings(t *testing.T, what string, store Finder, messageID string, co
 }
 
 func inboxTellsEveryState(t *testing.T, store FindingInbox) {
-	hour := func(int) time.Duration { return time.Hour }
-	handle := func(id string) {
+	handle := func(t *testing.T, id string) {
 		t.Helper()
 		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			outcome, err := store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: id})
@@ -164,103 +165,145 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 			return err
 		}))
 	}
-	postpone := func(id, ordering string) {
-		t.Helper()
-		_, _, err := store.Postpone(t.Context(), inbox.Postponed{
-			Key: inbox.Key{Consumer: consumer, MessageID: id}, UUID: id, Topic: "orders", Error: "no rate", OrderingKey: ordering,
-		}, hour)
-		require.NoError(t, err)
-	}
-	accept := func(id string, due time.Time) {
-		t.Helper()
-		e := parcel(id)
-		e.DueAt = due
-		_, err := store.AcceptOwn(t.Context(), e)
-		require.NoError(t, err)
-	}
-	fail := func(id, consumer string) {
-		t.Helper()
-		_, err := store.Fail(t.Context(), inbox.Failure{Consumer: consumer, MessageID: id, Topic: "orders", Error: "no rate"})
-		require.NoError(t, err)
-	}
-	die := func(id, consumer string) {
-		t.Helper()
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: id, Topic: "orders", Error: "no rate", Attempts: 3}))
-	}
 
-	requireFound(t, store, inbox.Lookup{MessageID: "unknown"})
-
-	handle("handled")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by consumer billing at T; a redelivery is skipped")
-
-	accept("delayed", time.Now().Add(time.Hour))
-	requireFound(t, store, inbox.Lookup{MessageID: "delayed"}, "scheduled for consumer billing (#N), due at T")
-
-	lease := func(id string, d time.Duration) {
+	lease := func(t *testing.T, id string, d time.Duration) {
 		t.Helper()
 		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			_, _, err := store.TakeLease(ctx, inbox.Key{Consumer: consumer, MessageID: id}, d)
 			return err
 		}))
 	}
-	lease("leased", time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "running in consumer billing, leased until T")
-	lease("lost", 100*time.Millisecond)
-	awaitFindings(t, "the lease to expire", store, "lost", func(found []inbox.Finding) bool {
-		return len(found) == 1 && found[0].Now.After(found[0].Until)
-	})
-	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in consumer billing, but its lease expired at T; another delivery can start only if no handler's transaction is still open for it")
 
-	fail("failing", consumer)
-	requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in consumer billing through broker redelivery, last attempt at T; failed once: no rate")
-
-	postpone("waiting", "")
-	postpone("waiting", "")
-	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "retrying in consumer billing (#N), next attempt due at T; failed 2 times: no rate")
-	handle("waiting")
-	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "processed by consumer billing at T; a redelivery is skipped")
-
-	die("dead", consumer)
-	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
-	fail("dead", consumer) // a redelivery fails; the lookup still reports the message as dead
-	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
-
-	die("again", consumer)
-	lease("again", time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "again"}, "running in consumer billing, leased until T")
-
-	// Other consumers have received the same message.
-	fail("handled", "mailing")
-	die("handled", "auditing")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by consumer billing at T; a redelivery is skipped",
-		"dead in consumer auditing (#N) since T; failed 3 times: no rate", "retrying in consumer mailing through broker redelivery, last attempt at T; failed once: no rate")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in consumer auditing (#N) since T; failed 3 times: no rate")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "other"})
-
-	accept("accepted", time.Time{})
-	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for consumer billing (#N), due since T")
-	messages, _ := subscribe(t, store, quick())
-	held := awaitDelivery(t, messages)
-	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in consumer billing, leased until T")
-	held.Ack()
-	awaitFindings(t, "the message to be processed", store, "accepted", func(found []inbox.Finding) bool {
-		return len(found) == 1 && found[0].State == inbox.StateHandled
-	})
-
-	if _, ok := store.(*inboxstore.Store); ok { // only the SQL store retains payloads after the inbox row is purged
-		testutil.EventuallyNoError(t, "the purge of the inbox row", func() error {
-			_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
-			require.NoError(t, err)
-
-			return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool { return found[0].Seq != 0 })
-		}, patiently)
-		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
+	postpone := func(t *testing.T, id string) {
+		t.Helper()
+		retry := inbox.Postponed{Key: plainKey(id), UUID: id, Topic: "orders", Error: "no rate"}
+		_, _, err := store.Postpone(t.Context(), retry, retryAfter(time.Hour))
+		require.NoError(t, err)
 	}
 
-	for _, faulty := range []inbox.Lookup{{}, {MessageID: "m", IdempotencyKey: "k"}, {MessageID: "\xff"}, {MessageID: "m", Consumer: "\x00"}} {
-		_, err := store.Find(t.Context(), faulty)
-		require.ErrorContains(t, err, "inbox: Lookup", "%+v", faulty)
+	accept := func(t *testing.T, id string, due time.Time) {
+		t.Helper()
+		e := parcel(id)
+		e.DueAt = due
+		_, err := store.AcceptOwn(t.Context(), e)
+		require.NoError(t, err)
 	}
+
+	fail := func(t *testing.T, key inbox.Key) {
+		t.Helper()
+		failure := inbox.Failure{Consumer: key.Consumer, MessageID: key.MessageID, Topic: "orders", Error: "no rate"}
+		_, err := store.Fail(t.Context(), failure)
+		require.NoError(t, err)
+	}
+
+	bury := func(t *testing.T, key inbox.Key) {
+		t.Helper()
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Topic: "orders", Error: "no rate", Attempts: 3}))
+	}
+
+	t.Run("unknown", func(t *testing.T) {
+		requireFound(t, store, inbox.Lookup{MessageID: "unknown"})
+	})
+
+	t.Run("processed", func(t *testing.T) {
+		handle(t, "handled")
+		requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by consumer billing at T; a redelivery is skipped")
+	})
+
+	t.Run("scheduled", func(t *testing.T) {
+		accept(t, "delayed", time.Now().Add(time.Hour))
+		requireFound(t, store, inbox.Lookup{MessageID: "delayed"}, "scheduled for consumer billing (#N), due at T")
+	})
+
+	t.Run("leased", func(t *testing.T) {
+		lease(t, "leased", time.Minute)
+		requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "running in consumer billing, leased until T")
+	})
+
+	t.Run("lease expired", func(t *testing.T) {
+		lease(t, "lost", 100*time.Millisecond)
+		awaitFindings(t, "the lease to expire", store, "lost", func(found []inbox.Finding) bool {
+			return len(found) == 1 && found[0].Now.After(found[0].Until)
+		})
+
+		requireFound(t, store, inbox.Lookup{MessageID: "lost"},
+			"running in consumer billing, but its lease expired at T; "+
+				"another delivery can start only if no handler's transaction is still open for it")
+	})
+
+	t.Run("retrying through the broker", func(t *testing.T) {
+		fail(t, plainKey("failing"))
+		requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in consumer billing through broker redelivery, last attempt at T; failed once: no rate")
+	})
+
+	t.Run("retrying in the retry queue", func(t *testing.T) {
+		postpone(t, "waiting")
+		postpone(t, "waiting")
+		requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "retrying in consumer billing (#N), next attempt due at T; failed 2 times: no rate")
+
+		handle(t, "waiting")
+		requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "processed by consumer billing at T; a redelivery is skipped")
+	})
+
+	t.Run("dead", func(t *testing.T) {
+		bury(t, plainKey("dead"))
+		requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
+
+		// A redelivery fails. The lookup still reports the message as dead.
+		fail(t, plainKey("dead"))
+		requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
+	})
+
+	t.Run("dead and running again", func(t *testing.T) {
+		bury(t, plainKey("again"))
+		lease(t, "again", time.Minute)
+		requireFound(t, store, inbox.Lookup{MessageID: "again"}, "running in consumer billing, leased until T")
+	})
+
+	t.Run("several consumers", func(t *testing.T) {
+		// The consumer billing has processed this message in an earlier step.
+		fail(t, inbox.Key{Consumer: "mailing", MessageID: "handled"})
+		bury(t, inbox.Key{Consumer: "auditing", MessageID: "handled"})
+
+		requireFound(t, store, inbox.Lookup{MessageID: "handled"},
+			"processed by consumer billing at T; a redelivery is skipped",
+			"dead in consumer auditing (#N) since T; failed 3 times: no rate",
+			"retrying in consumer mailing through broker redelivery, last attempt at T; failed once: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in consumer auditing (#N) since T; failed 3 times: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "other"})
+	})
+
+	t.Run("accepted", func(t *testing.T) {
+		accept(t, "accepted", time.Time{})
+		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for consumer billing (#N), due since T")
+
+		messages, _ := subscribe(t, store, quick())
+		held := awaitDelivery(t, messages)
+		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in consumer billing, leased until T")
+
+		held.Ack()
+		awaitFindings(t, "the message to be processed", store, "accepted", func(found []inbox.Finding) bool {
+			return len(found) == 1 && found[0].State == inbox.StateHandled
+		})
+
+		if _, ok := store.(*inboxstore.Store); ok { // only the SQL store retains payloads after the inbox row is purged
+			testutil.EventuallyNoError(t, "the purge of the inbox row", func() error {
+				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
+				require.NoError(t, err)
+
+				return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool { return found[0].Seq != 0 })
+			}, patiently)
+
+			requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
+		}
+	})
+
+	t.Run("invalid lookup", func(t *testing.T) {
+		for _, invalid := range []inbox.Lookup{{}, {MessageID: "m", IdempotencyKey: "k"}, {MessageID: "\xff"}, {MessageID: "m", Consumer: "\x00"}} {
+			_, err := store.Find(t.Context(), invalid)
+			require.ErrorContains(t, err, "inbox: Lookup", "%+v", invalid)
+		}
+	})
 }
 
 func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
@@ -268,6 +311,7 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
 		Consumer: consumer, MessageID: key.MessageID, Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no rate", Attempts: 3,
 	}))
+
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k"})
 
@@ -284,11 +328,13 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	require.Len(t, found, 1)
 	require.Equal(t, "first", found[0].MessageID)
 	require.Equal(t, inbox.StateHandled, found[0].State)
+
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t", Consumer: "other"})
 
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
 		Consumer: "mailing", MessageID: "first", Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no address", Attempts: 3,
 	}))
+
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"},
 		"processed by consumer billing at T; a redelivery is skipped", "dead in consumer mailing (#N) since T; failed 3 times: no address")
 	requireFound(t, store, inbox.Lookup{MessageID: "second"})
@@ -315,53 +361,63 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 	_, err := store.AcceptOwn(t.Context(), e)
 	require.NoError(t, err)
 
-	for _, repeat := range []struct {
-		id, key string
-		want    inbox.First
-	}{
-		{"handled", "", inbox.First{MessageID: "handled"}}, {"other", "k", inbox.First{MessageID: "handled"}},
-		{"accepted", "", inbox.First{MessageID: "accepted", Accepted: true}}, {"other", "l", inbox.First{MessageID: "accepted", Accepted: true}},
-	} {
-		outcome, first = begin(repeat.id, repeat.key)
-		require.Equal(t, inbox.Duplicate, outcome)
-		require.Equal(t, repeat.want, first)
+	t.Run("single deliveries", func(t *testing.T) {
+		for _, repeat := range []struct {
+			id, key string
+			want    inbox.First
+		}{
+			{id: "handled", want: inbox.First{MessageID: "handled"}},
+			{id: "other", key: "k", want: inbox.First{MessageID: "handled"}},
+			{id: "accepted", want: inbox.First{MessageID: "accepted", Accepted: true}},
+			{id: "other", key: "l", want: inbox.First{MessageID: "accepted", Accepted: true}},
+		} {
+			outcome, first = begin(repeat.id, repeat.key)
+			require.Equal(t, inbox.Duplicate, outcome)
+			require.Equal(t, repeat.want, first)
 
-		ctx, firsts := inbox.WithFirsts(t.Context())
-		seen, err := store.(middleware.Seer).Seen(ctx, inbox.Key{Consumer: consumer, MessageID: repeat.id, IdempotencyKey: repeat.key})
-		require.NoError(t, err)
+			ctx, firsts := inbox.WithFirsts(t.Context())
+			seen, err := store.(middleware.Seer).Seen(ctx, inbox.Key{Consumer: consumer, MessageID: repeat.id, IdempotencyKey: repeat.key})
+			require.NoError(t, err)
 
-		if seen { // some drivers cannot read outside a transaction
-			require.Equal(t, repeat.want, firsts.Of(repeat.id))
+			if seen { // some drivers cannot read outside a transaction
+				require.Equal(t, repeat.want, firsts.Of(repeat.id))
+			}
 		}
-	}
+	})
 
-	batch := []struct {
-		key  inbox.Key
-		want string
-	}{
-		{inbox.Key{MessageID: "handled"}, "handled"}, {inbox.Key{MessageID: "x", IdempotencyKey: "k"}, "handled"}, {inbox.Key{MessageID: "y", IdempotencyKey: "k"}, "handled"},
-		{inbox.Key{MessageID: "accepted"}, "accepted"}, {inbox.Key{MessageID: "z", IdempotencyKey: "l"}, "accepted"},
-		{inbox.Key{MessageID: "fresh", IdempotencyKey: "f"}, ""}, {inbox.Key{MessageID: "repeat", IdempotencyKey: "f"}, "fresh"},
-	}
-
-	keys := make([]inbox.Key, len(batch))
-	for i, b := range batch {
-		keys[i] = b.key
-		keys[i].Consumer = consumer
-	}
-
-	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
-		ctx, firsts := inbox.WithFirsts(ctx)
-		_, err := store.(middleware.BatchStore).TryBeginBatch(ctx, keys)
-		for _, b := range batch {
-			require.Equal(t, inbox.First{MessageID: b.want, Accepted: b.want == "accepted"}, firsts.Of(b.key.MessageID), b.key.MessageID)
+	t.Run("batch", func(t *testing.T) {
+		batch := []struct {
+			key  inbox.Key
+			want string // the ID of the message that came first
+		}{
+			{key: inbox.Key{MessageID: "handled"}, want: "handled"},
+			{key: inbox.Key{MessageID: "x", IdempotencyKey: "k"}, want: "handled"},
+			{key: inbox.Key{MessageID: "y", IdempotencyKey: "k"}, want: "handled"},
+			{key: inbox.Key{MessageID: "accepted"}, want: "accepted"},
+			{key: inbox.Key{MessageID: "z", IdempotencyKey: "l"}, want: "accepted"},
+			{key: inbox.Key{MessageID: "fresh", IdempotencyKey: "f"}},
+			{key: inbox.Key{MessageID: "repeat", IdempotencyKey: "f"}, want: "fresh"},
 		}
-		return err
-	}))
+
+		keys := make([]inbox.Key, len(batch))
+		for i, b := range batch {
+			keys[i] = b.key
+			keys[i].Consumer = consumer
+		}
+
+		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+			ctx, firsts := inbox.WithFirsts(ctx)
+			_, err := store.(middleware.BatchStore).TryBeginBatch(ctx, keys)
+			for _, b := range batch {
+				require.Equal(t, inbox.First{MessageID: b.want, Accepted: b.want == "accepted"}, firsts.Of(b.key.MessageID), b.key.MessageID)
+			}
+			return err
+		}))
+	})
 }
 
 func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
-	stage := func(id string, due time.Time) {
+	enqueue := func(id string, due time.Time) {
 		t.Helper()
 		e := envelope(id)
 		e.DueAt = due
@@ -379,10 +435,11 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	}
 
 	requireFound(t, store, inbox.Lookup{MessageID: "m"})
-	stage("later", time.Now().Add(time.Hour))
+
+	enqueue("later", time.Now().Add(time.Hour))
 	requireFound(t, store, inbox.Lookup{MessageID: "later"}, "scheduled in the outbox for topic orders (#N), due at T")
 
-	stage("m", time.Time{})
+	enqueue("m", time.Time{})
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T")
 
 	lease := claim(time.Minute)
@@ -396,8 +453,8 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "dead in the outbox for topic orders (#N) since T; rejected 2 times: no exchange")
 
-	stage("n", time.Time{})
-	_, err = store.Complete(t.Context(), []outboxstore.Lease{claim(time.Minute)}, true)
+	enqueue("n", time.Time{})
+	_, err = store.Complete(t.Context(), []outboxstore.Lease{claim(time.Minute)}, retainRows)
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "published to topic orders at T")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "key of n"}, "published to topic orders at T")
@@ -413,7 +470,9 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	})
 
 	requireFound(t, store, inbox.Lookup{MessageID: "n"},
-		"running in the outbox for topic audits (#N), but the forwarder's lease expired at T; a forwarder will claim it again", "published to topic orders at T")
+		"running in the outbox for topic audits (#N), but the forwarder's lease expired at T; "+
+			"a forwarder will claim it again",
+		"published to topic orders at T")
 
 	_, err = store.Find(t.Context(), inbox.Lookup{})
 	require.ErrorContains(t, err, "inbox: Lookup")

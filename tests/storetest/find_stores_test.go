@@ -31,11 +31,14 @@ func TestFind(t *testing.T) {
 
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			open := d.prepare(t)
-			storetest.Find(t, storetest.FindHarness{New: func(t testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {
-				work := open(t)
-				return inboxstore.New(work), outboxstore.New(work)
-			}})
+			storetest.Find(t, storetest.FindHarness{
+				New: func(t testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {
+					work := open(t)
+					return inboxstore.New(work), outboxstore.New(work)
+				},
+			})
 		})
 	}
 
@@ -66,19 +69,27 @@ func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
 	builtIn, err := fs.ReadFile(dialect.SQLite.SQL, "inbox.sql")
 	require.NoError(t, err)
 
-	text := regexp.MustCompile(`(?s)-- name: find_first\n.*?;\n`).ReplaceAllString(string(builtIn), "") // absent from the release that the application copied
-	for old, adapted := range map[string]string{
-		"SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL":                               "SELECT ?2, lower(?3), ?4, ?5 WHERE ?1 IS NOT NULL",
-		"SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2": "SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = lower(?2)",
+	// The release that the application copied has no find_first.
+	text := regexp.MustCompile(`(?s)-- name: find_first\n.*?;\n`).ReplaceAllString(string(builtIn), "")
+	for _, change := range []struct{ from, to string }{
+		{
+			from: "SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL",
+			to:   "SELECT ?2, lower(?3), ?4, ?5 WHERE ?1 IS NOT NULL",
+		},
+		{
+			from: "SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2",
+			to:   "SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = lower(?2)",
+		},
 	} {
-		require.Contains(t, text, old)
-		text = strings.ReplaceAll(text, old, adapted)
+		require.Contains(t, text, change.from)
+		text = strings.ReplaceAll(text, change.from, change.to)
 	}
 
 	own := dialect.SQLite
 	own.SQL = adapted{own: fstest.MapFS{"inbox.sql": {Data: []byte(text)}}, FS: dialect.SQLite.SQL}
 
 	work := database{driver: "sqlite", dialect: own}.prepare(t)(t)
+
 	store := inboxstore.New(work)
 	begin := func(id string) (outcome inbox.Outcome) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) (err error) {
@@ -101,11 +112,12 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 	store := outboxstore.New(database{driver: "sqlite", dialect: dialect.SQLite}.prepare(t)(t))
 	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)
+
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
-
 	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "too large", Allowed: 1}})
 	require.NoError(t, err)
+
 	changed, err := store.Edit(t.Context(), claimed[0].Lease.Seq, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
@@ -130,6 +142,7 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 	store := inboxstore.New(database{driver: "sqlite", dialect: dialect.SQLite}.prepare(t)(t))
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Error: "no rate", Attempts: 3}))
+
 	_, _, err := store.Postpone(t.Context(), inbox.Postponed{
 		Key: inbox.Key{Consumer: "billing", MessageID: "m"}, UUID: "m", Topic: "orders", Error: "no rate",
 	}, func(int) time.Duration { return time.Millisecond })
@@ -137,6 +150,7 @@ func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 
 	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond})
 	require.NoError(t, err)
+
 	messages, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
 
@@ -145,12 +159,13 @@ func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
 
-	var said []inbox.State
+	var states []inbox.State
 	for _, f := range found {
-		said = append(said, f.State)
+		states = append(states, f.State)
 	}
 
 	msg.Ack()
 	require.NoError(t, subscriber.Close())
-	require.Contains(t, said, inbox.StateRunning)
+
+	require.Contains(t, states, inbox.StateRunning)
 }

@@ -64,74 +64,77 @@ type InboxHarness struct {
 // DeadLetters must also implement Purger. Its method ForgetProcessed is tested if it has one.
 func Inbox(t *testing.T, h InboxHarness) {
 	_, probe := h.New(t)
-	_, batches := probe.(Batcher)
+	_, hasBatches := probe.(Batcher)
+	_, hasShared := probe.(middleware.SharedStore)
+	_, hasDeadLetters := probe.(DeadLetters)
+	_, canForget := probe.(forgetter)
 
-	_, shared := probe.(middleware.SharedStore)
-	_, operated := probe.(DeadLetters)
-	_, forgets := probe.(forgetter)
+	singleConnection := h.Features.SingleConnection
+	singleWriter := singleConnection || h.Features.SingleWriter
+
 	tests := []struct {
 		name string
-		when bool
 		run  func(*testing.T, *inboxBench)
+		omit bool // the subtest does not apply to this store
 	}{
-		{"A1_EveryConsumerTakesAMessageOnce", true, oncePerConsumer},
-		{"A1_IdsCompareByteByByte", true, byteByByte},
-		{"A1_LongestIdsAreNotCut", true, longestIds},
-		{"A2_BusinessKeyIsASecondIdentity", true, businessKey},
-		{"A2_BusinessKeyOfAFailedMessageIsFree", true, businessKeyIsFree},
-		{"A3_RowAndEffectStandOrFallTogether", true, together},
-		{"A3_SwallowedSQLErrorIsNoHalfSuccess", h.Features.SQL, swallowedError},
-		{"A3_FailedCommitIsNoSuccess", h.Features.DeferredKeys, failedCommit},
-		{"A3_NoTransactionIsLoud", true, noTransaction},
-		{"A4_ProcessedIsSkippedHoweverOften", true, processed},
-		{"A4_DeadRunsAgain", true, dead},
-		{"A4_DeadRevivedKeepsItsBusinessKey", true, deadBusinessKey},
-		{"A4_BuryLeavesAHandledMessageAlone", true, buryHandled},
-		{"A4_SeenKnowsWhatIsProcessed", true, seen},
-		{"A4_SeenNeitherWaitsNorJoins", !h.Features.SingleConnection, seenBeside},
-		{"A4_BatchFiltersDuplicates", batches, batch},
-		{"A5_BatchThatFailsLeavesNoRow", batches, batchFails},
-		{"A6_BatchWaitsForADelivery", batches && h.Features.SQL && !h.Features.SingleConnection, batchWaits},
-		{"A6_BatchesAtOnce", batches, batchesAtOnce},
-		{"D6_TextInABatchIsOnlyText", batches, batchText},
-		{"A11_BatchRefusesWhatNoDatabaseKeeps", batches, batchFaults},
-		{"A5_HandlerThatFailsLeavesNoRow", true, abandoned},
-		{"B6_FailuresAreCountedOutsideTheTransaction", operated, failures},
-		{"B6_FailureWaitsForNoDelivery", operated && !h.Features.SingleConnection && !h.Features.SingleWriter, failureBeside},
-		{"B6_DeadMessageIsKeptWhole", operated, deadKept},
-		{"B7_DeadMessagesAreListed", operated, deadListed},
-		{"B7_ReplayedMessageIsHandledOnce", operated, deadReplayed},
-		{"B7_ReplayInPagesComesToAnEnd", operated, deadReplayedInPages},
-		{"B7_BulkReplaySkipsReusedRows", operated, bulkReplaySkipsReused},
-		{"B7_ReplayAndDeliveryAtOnce", operated && !h.Features.SingleConnection, deadReplayedBeside},
-		{"B7_ReplayBeginsAnew", operated, deadBeginsAnew},
-		{"B7_DiscardedMessageIsGone", operated, deadDiscarded},
-		{"B6_BuryWaitsForADelivery", operated && !h.Features.SingleConnection, buryBeside},
-		{"A18_B7_HandledMessageIsNeverDeadAgain", operated, deadForgotten},
-		{"A18_FailuresArePurgedByAge", operated, failuresPurged},
-		{"A6_SecondWaitsAndSkips", !h.Features.SingleConnection, secondSkips},
-		{"A6_SecondWaitsAndRunsAfterARollback", !h.Features.SingleConnection, secondRuns},
-		{"A6_TwoThatWaitWhenTheFirstFails", !h.Features.SingleConnection, twoWait},
-		{"A6_BusinessKeyRaces", !h.Features.SingleConnection, businessKeyRaces},
-		{"A6_ManyAtOnce", true, manyAtOnce},
-		{"A6_OthersDoNotWait", !h.Features.SingleConnection && !h.Features.SingleWriter, othersDoNotWait},
-		{"A6_LockTimeoutOfTheHandlerIsUntouched", h.Features.LockTimeout, lockTimeoutUntouched},
-		{"A7_UniqueViolationIsTheHandlers", h.Features.SQL, uniqueViolation},
-		{"A7_RowBehindTheSnapshot", h.Features.SQL && !h.Features.SingleConnection && !h.Features.SingleWriter, behindSnapshot},
-		{"A9_HandlerEndsTheTransactionItself", h.Features.SQL, endsItself},
-		{"A9_SharedTransactionIsCommittedByNobodyElse", shared, sharedTransaction},
-		{"A11_IdsThatNoDatabaseKeeps", true, refusedIds},
-		{"A16_JoinedRowIsTheOwners", h.Features.SQL, joined},
-		{"A18_PurgesByAgeInChunks", true, purge},
-		{"A18_PurgeSparesWhatIsUnderWay", !h.Features.SingleConnection && !h.Features.SingleWriter, purgeUnderWay},
-		{"F9_ForgottenMessagesAreHandledAgain", forgets && operated, forgotten},
-		{"D6_TextFromOutsideIsOnlyText", true, hostileText},
-		{"A14_CheckAcceptsMigratedTables", true, check},
+		{name: "A1_EveryConsumerTakesAMessageOnce", run: oncePerConsumer},
+		{name: "A1_IdsCompareByteByByte", run: byteByByte},
+		{name: "A1_LongestIdsAreNotCut", run: longestIds},
+		{name: "A2_BusinessKeyIsASecondIdentity", run: businessKey},
+		{name: "A2_BusinessKeyOfAFailedMessageIsFree", run: businessKeyIsFree},
+		{name: "A3_RowAndEffectStandOrFallTogether", run: together},
+		{name: "A3_SwallowedSQLErrorIsNoHalfSuccess", run: swallowedError, omit: !h.Features.SQL},
+		{name: "A3_FailedCommitIsNoSuccess", run: failedCommit, omit: !h.Features.DeferredKeys},
+		{name: "A3_NoTransactionIsLoud", run: noTransaction},
+		{name: "A4_ProcessedIsSkippedHoweverOften", run: processed},
+		{name: "A4_DeadRunsAgain", run: dead},
+		{name: "A4_DeadRevivedKeepsItsBusinessKey", run: deadBusinessKey},
+		{name: "A4_BuryLeavesAHandledMessageAlone", run: buryHandled},
+		{name: "A4_SeenKnowsWhatIsProcessed", run: seen},
+		{name: "A4_SeenNeitherWaitsNorJoins", run: seenBeside, omit: singleConnection},
+		{name: "A4_BatchFiltersDuplicates", run: batch, omit: !hasBatches},
+		{name: "A5_BatchThatFailsLeavesNoRow", run: batchFails, omit: !hasBatches},
+		{name: "A6_BatchWaitsForADelivery", run: batchWaits, omit: !hasBatches || !h.Features.SQL || singleConnection},
+		{name: "A6_BatchesAtOnce", run: batchesAtOnce, omit: !hasBatches},
+		{name: "D6_TextInABatchIsOnlyText", run: batchText, omit: !hasBatches},
+		{name: "A11_BatchRefusesWhatNoDatabaseKeeps", run: batchFaults, omit: !hasBatches},
+		{name: "A5_HandlerThatFailsLeavesNoRow", run: abandoned},
+		{name: "B6_FailuresAreCountedOutsideTheTransaction", run: failures, omit: !hasDeadLetters},
+		{name: "B6_FailureWaitsForNoDelivery", run: failureBeside, omit: !hasDeadLetters || singleWriter},
+		{name: "B6_DeadMessageIsKeptWhole", run: deadKept, omit: !hasDeadLetters},
+		{name: "B7_DeadMessagesAreListed", run: deadListed, omit: !hasDeadLetters},
+		{name: "B7_ReplayedMessageIsHandledOnce", run: deadReplayed, omit: !hasDeadLetters},
+		{name: "B7_ReplayInPagesComesToAnEnd", run: deadReplayedInPages, omit: !hasDeadLetters},
+		{name: "B7_BulkReplaySkipsReusedRows", run: bulkReplaySkipsReused, omit: !hasDeadLetters},
+		{name: "B7_ReplayAndDeliveryAtOnce", run: deadReplayedBeside, omit: !hasDeadLetters || singleConnection},
+		{name: "B7_ReplayBeginsAnew", run: deadBeginsAnew, omit: !hasDeadLetters},
+		{name: "B7_DiscardedMessageIsGone", run: deadDiscarded, omit: !hasDeadLetters},
+		{name: "B6_BuryWaitsForADelivery", run: buryBeside, omit: !hasDeadLetters || singleConnection},
+		{name: "A18_B7_HandledMessageIsNeverDeadAgain", run: deadForgotten, omit: !hasDeadLetters},
+		{name: "A18_FailuresArePurgedByAge", run: failuresPurged, omit: !hasDeadLetters},
+		{name: "A6_SecondWaitsAndSkips", run: secondSkips, omit: singleConnection},
+		{name: "A6_SecondWaitsAndRunsAfterARollback", run: secondRuns, omit: singleConnection},
+		{name: "A6_TwoThatWaitWhenTheFirstFails", run: twoWait, omit: singleConnection},
+		{name: "A6_BusinessKeyRaces", run: businessKeyRaces, omit: singleConnection},
+		{name: "A6_ManyAtOnce", run: manyAtOnce},
+		{name: "A6_OthersDoNotWait", run: othersDoNotWait, omit: singleWriter},
+		{name: "A6_LockTimeoutOfTheHandlerIsUntouched", run: lockTimeoutUntouched, omit: !h.Features.LockTimeout},
+		{name: "A7_UniqueViolationIsTheHandlers", run: uniqueViolation, omit: !h.Features.SQL},
+		{name: "A7_RowBehindTheSnapshot", run: behindSnapshot, omit: !h.Features.SQL || singleWriter},
+		{name: "A9_HandlerEndsTheTransactionItself", run: endsItself, omit: !h.Features.SQL},
+		{name: "A9_SharedTransactionIsCommittedByNobodyElse", run: sharedTransaction, omit: !hasShared},
+		{name: "A11_IdsThatNoDatabaseKeeps", run: refusedIds},
+		{name: "A16_JoinedRowIsTheOwners", run: joined, omit: !h.Features.SQL},
+		{name: "A18_PurgesByAgeInChunks", run: purge},
+		{name: "A18_PurgeSparesWhatIsUnderWay", run: purgeUnderWay, omit: singleWriter},
+		{name: "F9_ForgottenMessagesAreHandledAgain", run: forgotten, omit: !canForget || !hasDeadLetters},
+		{name: "D6_TextFromOutsideIsOnlyText", run: hostileText},
+		{name: "A14_CheckAcceptsMigratedTables", run: check},
 	}
 
 	for _, test := range tests {
-		if !test.when {
-			continue // not t.Skip: the subtest does not apply to this store
+		if test.omit {
+			continue // not t.Skip, because nothing is missing from the run
 		}
 		t.Run(test.name, func(t *testing.T) { test.run(t, newInboxBench(t, h.New, h.Features)) })
 	}
@@ -142,14 +145,14 @@ func Inbox(t *testing.T, h InboxHarness) {
 
 	t.Run("A6_InFlightAfterTheBound", func(t *testing.T) { inFlight(t, newInboxBench(t, h.Impatient, h.Features)) })
 	t.Run("A6_InFlightAfterTheBoundForADeadRow", func(t *testing.T) { inFlightDead(t, newInboxBench(t, h.Impatient, h.Features)) })
-
-	if operated && !h.Features.SingleWriter {
+	if hasDeadLetters && !h.Features.SingleWriter {
 		t.Run("B7_ReplayPassesOverWhatIsBeingHandled", func(t *testing.T) { replayPassesOver(t, newInboxBench(t, h.Impatient, h.Features)) })
 	}
 
 	t.Run("A6_JoinedTransactionSurvivesTheBound", func(t *testing.T) { inFlightJoined(t, newInboxBench(t, h.Impatient, h.Features)) })
 }
 
+// inboxBench is a test fixture with an initially empty inbox. It checks requireInvariant when the test ends.
 type inboxBench struct {
 	*bench
 	store InboxStore
@@ -157,7 +160,7 @@ type inboxBench struct {
 
 func newInboxBench(t *testing.T, open func(testing.TB) (*uow.UnitOfWork, InboxStore), f Features) *inboxBench {
 	work, store := open(t)
-	b := &inboxBench{newBench(t, work, f), store}
+	b := &inboxBench{bench: newBench(t, work, f), store: store}
 	t.Cleanup(func() { b.requireInvariant(t) })
 	return b
 }
@@ -194,7 +197,8 @@ var errLook = errors.New("only looking")
 func (b *inboxBench) look(key inbox.Key) (outcome inbox.Outcome, err error) {
 	err = b.work.Do(context.Background(), func(ctx context.Context) error {
 		var err error
-		if outcome, err = b.store.TryBegin(ctx, key); err != nil {
+		outcome, err = b.store.TryBegin(ctx, key)
+		if err != nil {
 			return err
 		}
 		return errLook
@@ -219,7 +223,8 @@ func (b *inboxBench) requireFresh(t *testing.T, key inbox.Key) {
 func (b *inboxBench) deliver(ctx context.Context, key inbox.Key, fn func(ctx context.Context) error) (outcome inbox.Outcome, err error) {
 	err = b.work.Do(ctx, func(ctx context.Context) error {
 		var err error
-		if outcome, err = b.store.TryBegin(ctx, key); err != nil {
+		outcome, err = b.store.TryBegin(ctx, key)
+		if err != nil {
 			return err
 		}
 

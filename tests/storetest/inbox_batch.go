@@ -25,7 +25,8 @@ type Batcher = middleware.BatchStore
 func (b *inboxBench) deliverBatch(ctx context.Context, keys []inbox.Key, fn func(ctx context.Context) error) (outcomes []inbox.Outcome, err error) {
 	err = b.work.Do(ctx, func(ctx context.Context) error {
 		var err error
-		if outcomes, err = b.store.(Batcher).TryBeginBatch(ctx, keys); err != nil {
+		outcomes, err = b.store.(Batcher).TryBeginBatch(ctx, keys)
+		if err != nil {
 			return err
 		}
 
@@ -46,6 +47,7 @@ func (b *inboxBench) deliverBatch(ctx context.Context, keys []inbox.Key, fn func
 	return outcomes, err
 }
 
+// requireBatch delivers a batch and checks the outcome of each message.
 func (b *inboxBench) requireBatch(t *testing.T, keys []inbox.Key, want ...inbox.Outcome) {
 	t.Helper()
 	got, err := b.deliverBatch(t.Context(), keys, nil)
@@ -53,11 +55,12 @@ func (b *inboxBench) requireBatch(t *testing.T, keys []inbox.Key, want ...inbox.
 	require.Equal(t, want, got)
 }
 
-func business(name, tenant, key string) inbox.Key {
-	k := id(name)
-	k.Tenant = tenant
-	k.IdempotencyKey = key
-	return k
+// identity holds the parts of a key that differ between the messages of one consumer.
+type identity struct{ id, tenant, key string }
+
+// inboxKey returns the key, with the same consumer as [id].
+func (i identity) inboxKey() inbox.Key {
+	return inbox.Key{Consumer: "consumer", MessageID: i.id, Tenant: i.tenant, IdempotencyKey: i.key}
 }
 
 const (
@@ -66,31 +69,41 @@ const (
 )
 
 func batch(t *testing.T, b *inboxBench) {
-	none, err := b.deliverBatch(t.Context(), nil, nil)
-	require.NoError(t, err)
-	require.Empty(t, none)
-	b.requireBatch(t, []inbox.Key{id("c"), id("a"), id("c"), id("b")}, fresh, fresh, duplicate, fresh)
-	b.requireOutcome(t, duplicate, id("a"))
-	b.requireOutcome(t, fresh, id("d"))
-	b.requireBatch(t, []inbox.Key{id("d"), id("e"), id("a"), id("e")}, duplicate, fresh, duplicate, duplicate)
+	t.Run("empty batch", func(t *testing.T) {
+		none, err := b.deliverBatch(t.Context(), nil, nil)
+		require.NoError(t, err)
+		require.Empty(t, none)
+	})
 
-	// Idempotency keys deduplicate both within one call and across calls, separately for each
-	// tenant.
-	b.requireBatch(t, []inbox.Key{business("1", "", "k"), business("2", "", "k"), business("3", "t", "k"), business("2", "", "")},
-		fresh, duplicate, fresh, fresh)
-	b.requireBatch(t, []inbox.Key{business("4", "", "k"), business("5", "", "l"), business("1", "", "m")}, duplicate, fresh, duplicate)
+	t.Run("message IDs", func(t *testing.T) {
+		b.requireBatch(t, []inbox.Key{id("c"), id("a"), id("c"), id("b")}, fresh, fresh, duplicate, fresh)
+		b.requireOutcome(t, duplicate, id("a"))
+		b.requireOutcome(t, fresh, id("d"))
+		b.requireBatch(t, []inbox.Key{id("d"), id("e"), id("a"), id("e")}, duplicate, fresh, duplicate, duplicate)
+	})
 
-	// The same message is new to another consumer.
-	other := id("a")
-	other.Consumer = "other"
-	b.requireBatch(t, []inbox.Key{other}, fresh)
+	t.Run("idempotency keys", func(t *testing.T) {
+		// Idempotency keys deduplicate both within one call and across calls, separately for each
+		// tenant.
+		b.requireBatch(t, []inbox.Key{identity{id: "1", key: "k"}.inboxKey(), identity{id: "2", key: "k"}.inboxKey(), identity{id: "3", tenant: "t", key: "k"}.inboxKey(), identity{id: "2"}.inboxKey()},
+			fresh, duplicate, fresh, fresh)
+		b.requireBatch(t, []inbox.Key{identity{id: "4", key: "k"}.inboxKey(), identity{id: "5", key: "l"}.inboxKey(), identity{id: "1", key: "m"}.inboxKey()}, duplicate, fresh, duplicate)
+	})
+
+	t.Run("another consumer", func(t *testing.T) {
+		other := id("a")
+		other.Consumer = "other"
+		b.requireBatch(t, []inbox.Key{other}, fresh)
+	})
 }
 
 func batchFails(t *testing.T, b *inboxBench) {
-	_, err := b.deliverBatch(t.Context(), []inbox.Key{id("a"), business("b", "", "k")}, func(context.Context) error { return errPlanned })
+	_, err := b.deliverBatch(t.Context(), []inbox.Key{id("a"), identity{id: "b", key: "k"}.inboxKey()}, failingHandler)
+
 	require.ErrorIs(t, err, errPlanned)
+
 	b.requireFresh(t, id("a"))
-	b.requireFresh(t, business("c", "", "k"))
+	b.requireFresh(t, identity{id: "c", key: "k"}.inboxKey())
 }
 
 // Characters that are special in SQL or JSON are treated as data, and IDs are compared byte by
@@ -98,51 +111,52 @@ func batchFails(t *testing.T, b *inboxBench) {
 func batchText(t *testing.T, b *inboxBench) {
 	keys := []inbox.Key{
 		id(`'; DROP TABLE inbox_messages; --`), id(`"quoted\"`), id("\\u0061"), id("a"), id("A"), id("a "), id("<&>"), id("\u2028\x7f"), id("\ufffd"), id("%_"),
-		business("key", `"`, `'`), id("null"), id("0"), id("00"), id("1e3"), id("1000"), id("true"),
+		identity{id: "key", tenant: `"`, key: `'`}.inboxKey(), id("null"), id("0"), id("00"), id("1e3"), id("1000"), id("true"),
 	}
 
-	all := make([]inbox.Outcome, len(keys))
-	b.requireBatch(t, keys, all...)
+	b.requireBatch(t, keys, slices.Repeat([]inbox.Outcome{fresh}, len(keys))...)
 
-	for i := range all {
-		all[i] = duplicate
-	}
+	b.requireBatch(t, keys, slices.Repeat([]inbox.Outcome{duplicate}, len(keys))...)
 
-	b.requireBatch(t, keys, all...)
 	for _, key := range keys {
 		b.requireOutcome(t, duplicate, key)
 	}
 }
 
 func batchFaults(t *testing.T, b *inboxBench) {
-	store, other := b.store.(Batcher), id("b")
-	_, err := store.TryBeginBatch(t.Context(), []inbox.Key{id("a")})
+	_, err := b.store.(Batcher).TryBeginBatch(t.Context(), []inbox.Key{id("a")})
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 
-	other.Consumer = "other"
-
-	for says, keys := range map[string][]inbox.Key{
+	other := inbox.Key{Consumer: "other", MessageID: "b"}
+	for wantError, keys := range map[string][]inbox.Key{
 		"no ID":         {id("a"), id("")},
 		"two consumers": {id("a"), other},
 		"at most 1000":  slices.Repeat([]inbox.Key{id("a")}, 1001),
 	} {
 		_, err := b.deliverBatch(t.Context(), keys, nil)
-		require.ErrorContains(t, err, says)
+		require.ErrorContains(t, err, wantError)
 	}
 }
 
 // Concurrent batches and single deliveries contain the same messages in random order. Each
 // idempotency key must have exactly one effect, and no deadlock error may reach the caller.
 func batchesAtOnce(t *testing.T, b *inboxBench) {
-	const workers, rounds, messages = 4, 10, 30
+	const (
+		workers   = 4
+		rounds    = 10
+		batchSize = 12
+		messages  = 30
+	)
+
 	var all sync.WaitGroup
 	for range workers {
 		all.Go(func() {
 			for round := range rounds {
 				var keys []inbox.Key
-				for range 12 {
+				for range batchSize {
 					n := round*3 + rand.IntN(messages)
-					keys = append(keys, business(fmt.Sprint("m", n), "", fmt.Sprint("k", n/2)))
+					message := identity{id: fmt.Sprint("m", n), key: fmt.Sprint("k", n/2)}
+					keys = append(keys, message.inboxKey())
 				}
 
 				_, err := b.deliverBatch(t.Context(), keys, nil)
@@ -152,8 +166,8 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 			}
 		})
 	}
-
 	all.Wait()
+
 	effects := map[int]int{}
 	for name, times := range b.effects(t) {
 		var n int
@@ -179,7 +193,8 @@ func batchWaits(t *testing.T, b *inboxBench) {
 		return answer{err: err}
 	})
 
-	requireBlocked(t, b.bench, 1, second)
+	requireBlocked(t, b.bench, second)
+
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 	require.NoError(t, testutil.Receive(t, "the second delivery", second, patiently).err)

@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -31,19 +32,27 @@ type DeadLetters interface {
 
 func (b *inboxBench) letters() DeadLetters { return b.store.(DeadLetters) }
 
-func (b *inboxBench) fail(t *testing.T, messageID string, want int) {
+// recordFailure records a failed delivery, and returns the message's number of failures.
+func (b *inboxBench) recordFailure(t *testing.T, messageID string) int {
 	t.Helper()
-	n, err := b.letters().Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: messageID, Topic: "topic", Error: "no " + messageID})
+
+	failure := inbox.Failure{Consumer: "consumer", MessageID: messageID, Topic: "topic", Error: "no " + messageID}
+	failures, err := b.letters().Fail(t.Context(), failure)
 	require.NoError(t, err)
-	require.Equal(t, want, n, "failures of %q", messageID)
+	return failures
 }
 
-func (b *inboxBench) die(t *testing.T, consumer, messageID, topic, text string) {
+// addDead stores a dead message. The consumer, topic and error have defaults, and the other fields are fixed.
+func (b *inboxBench) addDead(t *testing.T, dead inbox.Dead) {
 	t.Helper()
-	require.NoError(t, b.letters().Bury(t.Context(), inbox.Dead{
-		Consumer: consumer, MessageID: messageID, Topic: topic, Payload: []byte("payload of " + messageID), Error: text, Attempts: 3,
-		Metadata: map[string]string{"k": "v"},
-	}))
+
+	dead.Consumer = cmp.Or(dead.Consumer, "consumer")
+	dead.Topic = cmp.Or(dead.Topic, "topic")
+	dead.Error = cmp.Or(dead.Error, "error")
+	dead.Payload = []byte("payload of " + dead.MessageID)
+	dead.Metadata = map[string]string{"k": "v"}
+	dead.Attempts = 3
+	require.NoError(t, b.letters().Bury(t.Context(), dead))
 }
 
 func (b *inboxBench) listDead(t *testing.T, filter inboxstore.DeadFilter) (ids []string, seqs []int64) {
@@ -64,185 +73,248 @@ func (b *inboxBench) listDead(t *testing.T, filter inboxstore.DeadFilter) (ids [
 
 func failures(t *testing.T, b *inboxBench) {
 	store := b.letters()
-	b.fail(t, "a", 1)
 
-	// Rolling back the handler's transaction does not undo the failure count.
-	require.Error(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		if !b.SingleConnection && !b.SingleWriter {
-			b.fail(t, "a", 2)
+	t.Run("a rollback does not undo the count", func(t *testing.T) {
+		require.Equal(t, 1, b.recordFailure(t, "a"))
+
+		require.Error(t, b.work.Do(t.Context(), func(ctx context.Context) error {
+			if !b.SingleConnection && !b.SingleWriter {
+				require.Equal(t, 2, b.recordFailure(t, "a"))
+			}
+			return errPlanned
+		}))
+
+		if b.SingleConnection || b.SingleWriter {
+			require.Equal(t, 2, b.recordFailure(t, "a"))
 		}
-		return errPlanned
-	}))
+	})
 
-	if b.SingleConnection || b.SingleWriter {
-		b.fail(t, "a", 2)
-	}
+	t.Run("a counted attempt is not counted again", func(t *testing.T) {
+		require.Equal(t, 1, b.recordFailure(t, "b"))
 
-	b.fail(t, "b", 1)
-	n, err := store.Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: "a", Topic: "topic", Error: "x\x00\xff" + strings.Repeat("y", 3000), Counted: true})
-	require.NoError(t, err)
-	require.Equal(t, 2, n, "counted as it began")
+		n, err := store.Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: "a", Topic: "topic", Error: "x\x00\xff" + strings.Repeat("y", 3000), Counted: true})
+		require.NoError(t, err)
+		require.Equal(t, 2, n, "the attempt was counted when it began")
 
-	n, err = store.Fail(t.Context(), inbox.Failure{Consumer: "other", MessageID: "a", Counted: true})
-	require.NoError(t, err)
-	require.Equal(t, 1, n, "another consumer's, the count of its beginning was lost")
+		n, err = store.Fail(t.Context(), inbox.Failure{Consumer: "other", MessageID: "a", Counted: true})
+		require.NoError(t, err)
+		require.Equal(t, 1, n, "another consumer has a separate count, which is at least one")
+	})
 
-	failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Consumer: "consumer", Topic: "topic"})
-	require.NoError(t, err)
-	require.Len(t, failing, 2)
-	require.Equal(t, "a", failing[0].MessageID, "the latest first")
-	require.Equal(t, 2, failing[0].Attempts)
-	require.True(t, strings.HasPrefix(failing[0].LastError, "x??yyy"), "%.20q", failing[0].LastError)
-	require.LessOrEqual(t, len(failing[0].LastError), inboxstore.MaxErrorLength+len("…"))
-	require.False(t, failing[0].LastFailedAt.Before(failing[0].FirstFailedAt))
+	t.Run("failing messages are listed", func(t *testing.T) {
+		failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Consumer: "consumer", Topic: "topic"})
+		require.NoError(t, err)
+		require.Len(t, failing, 2)
+		require.Equal(t, "a", failing[0].MessageID, "the latest first")
+		require.Equal(t, 2, failing[0].Attempts)
+		require.True(t, strings.HasPrefix(failing[0].LastError, "x??yyy"), "%.20q", failing[0].LastError)
+		require.LessOrEqual(t, len(failing[0].LastError), inboxstore.MaxErrorLength+len("…"))
+		require.False(t, failing[0].LastFailedAt.Before(failing[0].FirstFailedAt))
 
-	failing, err = store.Failing(t.Context(), inboxstore.DeadFilter{Error: "no b", Limit: 5})
-	require.NoError(t, err)
-	require.Len(t, failing, 1)
+		failing, err = store.Failing(t.Context(), inboxstore.DeadFilter{Error: "no b", Limit: 5})
+		require.NoError(t, err)
+		require.Len(t, failing, 1)
+	})
 
-	require.NoError(t, store.Uncount(t.Context(), "consumer", "a"))
-	b.fail(t, "a", 2)
-	require.NoError(t, store.Uncount(t.Context(), "consumer", "b"))
-	b.fail(t, "b", 1)
-	require.NoError(t, store.Forget(t.Context(), "consumer", "a"))
-	require.NoError(t, store.Forget(t.Context(), "consumer", "unknown"))
+	t.Run("Uncount takes back one attempt", func(t *testing.T) {
+		require.NoError(t, store.Uncount(t.Context(), "consumer", "a"))
+		require.Equal(t, 2, b.recordFailure(t, "a"))
 
-	b.fail(t, "a", 1)
-	b.requireOutcome(t, inbox.Fresh, id("a"))
+		require.NoError(t, store.Uncount(t.Context(), "consumer", "b"))
+		require.Equal(t, 1, b.recordFailure(t, "b"))
+	})
 
-	failing, err = store.Failing(t.Context(), inboxstore.DeadFilter{Consumer: "consumer"})
-	require.NoError(t, err)
-	require.Len(t, failing, 1, "what is handled fails no more")
+	t.Run("Forget resets the count", func(t *testing.T) {
+		require.NoError(t, store.Forget(t.Context(), "consumer", "a"))
+		require.NoError(t, store.Forget(t.Context(), "consumer", "unknown"))
+		require.Equal(t, 1, b.recordFailure(t, "a"))
+	})
 
-	_, err = store.Fail(t.Context(), inbox.Failure{Consumer: "consumer"})
-	require.ErrorIs(t, err, inbox.ErrNoMessageID)
+	t.Run("a processed message is not listed", func(t *testing.T) {
+		b.requireOutcome(t, inbox.Fresh, id("a"))
+
+		failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Consumer: "consumer"})
+		require.NoError(t, err)
+		require.Len(t, failing, 1, "only the other message is still failing")
+	})
+
+	t.Run("a failure needs a message ID", func(t *testing.T) {
+		_, err := store.Fail(t.Context(), inbox.Failure{Consumer: "consumer"})
+		require.ErrorIs(t, err, inbox.ErrNoMessageID)
+	})
 }
 
 func failureBeside(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
-	b.fail(t, "m", 1) // does not block on the delivery's uncommitted inbox row
+
+	require.Equal(t, 1, b.recordFailure(t, "m")) // does not block on the delivery's uncommitted inbox row
+
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
 func deadKept(t *testing.T, b *inboxBench) {
 	store := b.letters()
-	b.fail(t, "m", 1)
+	require.Equal(t, 1, b.recordFailure(t, "m"))
 
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
 		Consumer: "consumer", MessageID: "m", Topic: "topic", Payload: []byte{0, 0xff}, Metadata: map[string]string{"a": "b\x00", "": "empty"},
 		Error: "why\x00", Attempts: 5, Tenant: "t", IdempotencyKey: "k",
 	}))
 
-	b.fail(t, "m", 1) // Bury has reset the failure count
+	require.Equal(t, 1, b.recordFailure(t, "m")) // Bury has reset the failure count
 	require.NoError(t, store.Forget(t.Context(), "consumer", "m"))
+
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
 	require.Len(t, seqs, 1)
 
-	row, err := store.ReadDead(t.Context(), seqs[0])
-	require.NoError(t, err)
-	require.Equal(t, "consumer m topic t k why? 5", fmt.Sprint(row.Consumer, " ", row.Envelope.Message.UUID, " ", row.Envelope.Topic, " ",
-		row.Envelope.Tenant, " ", row.Envelope.IdempotencyKey, " ", row.LastError, " ", row.Attempts))
-	require.Equal(t, []byte{0, 0xff}, []byte(row.Envelope.Message.Payload))
-	require.Equal(t, map[string]string{"a": "b\x00", "": "empty"}, map[string]string(row.Envelope.Message.Metadata))
-	require.WithinDuration(t, time.Now(), row.DiedAt, time.Minute)
+	t.Run("every field is stored", func(t *testing.T) {
+		row, err := store.ReadDead(t.Context(), seqs[0])
+		require.NoError(t, err)
 
-	_, err = store.ReadDead(t.Context(), seqs[0]+1)
-	require.ErrorIs(t, err, inboxstore.ErrNoRow)
+		require.Equal(t, "consumer", row.Consumer)
+		require.Equal(t, "m", row.Envelope.Message.UUID)
+		require.Equal(t, "topic", row.Envelope.Topic)
+		require.Equal(t, "t", row.Envelope.Tenant)
+		require.Equal(t, "k", row.Envelope.IdempotencyKey)
+		require.Equal(t, "why?", row.LastError)
+		require.Equal(t, 5, row.Attempts)
+		require.Equal(t, []byte{0, 0xff}, []byte(row.Envelope.Message.Payload))
+		require.Equal(t, map[string]string{"a": "b\x00", "": "empty"}, map[string]string(row.Envelope.Message.Metadata))
+		require.WithinDuration(t, time.Now(), row.DiedAt, time.Minute)
 
-	// If the message becomes dead again, its existing row is updated with the new error.
-	b.die(t, "consumer", "m", "topic", "later")
-	row, err = store.ReadDead(t.Context(), seqs[0])
-	require.NoError(t, err)
-	require.Equal(t, "later", row.LastError)
+		_, err = store.ReadDead(t.Context(), seqs[0]+1)
+		require.ErrorIs(t, err, inboxstore.ErrNoRow)
+	})
 
-	// If the message is redelivered and processed, it is no longer dead.
-	b.requireOutcome(t, inbox.Fresh, id("m"))
-	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
-	require.Empty(t, ids)
+	t.Run("a second Bury updates the row", func(t *testing.T) {
+		b.addDead(t, inbox.Dead{MessageID: "m", Error: "later"})
 
-	changed, err := store.ReplayDead(t.Context(), seqs[0])
-	require.NoError(t, err)
-	require.Equal(t, inboxstore.Changed{Asked: 1}, changed, "what is handled is not handled again")
+		row, err := store.ReadDead(t.Context(), seqs[0])
+		require.NoError(t, err)
+		require.Equal(t, "later", row.LastError)
+	})
+
+	t.Run("a processed redelivery is no longer dead", func(t *testing.T) {
+		b.requireOutcome(t, inbox.Fresh, id("m"))
+		ids, _ := b.listDead(t, inboxstore.DeadFilter{})
+		require.Empty(t, ids)
+
+		changed, err := store.ReplayDead(t.Context(), seqs[0])
+		require.NoError(t, err)
+		require.Equal(t, inboxstore.Changed{Asked: 1}, changed, "a processed message is not replayed")
+	})
 }
 
 func deadListed(t *testing.T, b *inboxBench) {
 	for i := range 5 {
-		b.die(t, "consumer", fmt.Sprint("m", i), fmt.Sprint("topic", i%2), fmt.Sprint("error 50% ", i))
+		b.addDead(t, inbox.Dead{
+			MessageID: fmt.Sprint("m", i),
+			Topic:     fmt.Sprint("topic", i%2),
+			Error:     fmt.Sprint("error 50% ", i),
+		})
 	}
+	b.addDead(t, inbox.Dead{Consumer: "other", MessageID: "m0", Topic: "topic0"})
 
-	b.die(t, "other", "m0", "topic0", "error")
+	t.Run("filters", func(t *testing.T) {
+		for _, test := range []struct {
+			filter inboxstore.DeadFilter
+			want   []string
+		}{
+			{filter: inboxstore.DeadFilter{}, want: []string{"m0", "m1", "m2", "m3", "m4", "m0"}},
+			{filter: inboxstore.DeadFilter{Consumer: "consumer"}, want: []string{"m0", "m1", "m2", "m3", "m4"}},
+			{filter: inboxstore.DeadFilter{Topic: "topic1"}, want: []string{"m1", "m3"}},
+			{filter: inboxstore.DeadFilter{Error: "50% 3"}, want: []string{"m3"}},
+			{filter: inboxstore.DeadFilter{Age: time.Hour}, want: []string{}},
+			{filter: inboxstore.DeadFilter{Consumer: "other", Topic: "topic0"}, want: []string{"m0"}},
+			{filter: inboxstore.DeadFilter{Limit: 2}, want: []string{"m0", "m1"}},
+		} {
+			ids, _ := b.listDead(t, test.filter)
+			require.Equal(t, test.want, ids, "%+v", test.filter)
+		}
+	})
 
-	for want, filter := range map[string]inboxstore.DeadFilter{
-		"[m0 m1 m2 m3 m4 m0]": {}, "[m0 m1 m2 m3 m4]": {Consumer: "consumer"}, "[m1 m3]": {Topic: "topic1"}, "[m3]": {Error: "50% 3"},
-		"[]": {Age: time.Hour}, "[m0]": {Consumer: "other", Topic: "topic0"}, "[m0 m1]": {Limit: 2},
-	} {
-		ids, _ := b.listDead(t, filter)
-		require.Equal(t, want, fmt.Sprint(ids), "%+v", filter)
-	}
+	t.Run("pagination", func(t *testing.T) {
+		_, seqs := b.listDead(t, inboxstore.DeadFilter{Limit: 4})
+		ids, _ := b.listDead(t, inboxstore.DeadFilter{After: seqs[3]})
+		require.Equal(t, []string{"m4", "m0"}, ids)
+	})
 
-	_, seqs := b.listDead(t, inboxstore.DeadFilter{Limit: 4})
-	ids, _ := b.listDead(t, inboxstore.DeadFilter{After: seqs[3]})
-	require.Equal(t, []string{"m4", "m0"}, ids)
-
-	for _, faulty := range []inboxstore.DeadFilter{{Limit: 1001}, {Limit: -1}, {Age: -1}, {Consumer: "\x00"}, {Error: "\xff"}} {
-		_, err := b.letters().ListDead(t.Context(), faulty)
-		require.ErrorContains(t, err, "DeadFilter.")
-		_, err = b.letters().ReplayAllDead(t.Context(), faulty)
-		require.ErrorContains(t, err, "DeadFilter.")
-	}
+	t.Run("invalid filters", func(t *testing.T) {
+		for _, invalid := range []inboxstore.DeadFilter{{Limit: 1001}, {Limit: -1}, {Age: -1}, {Consumer: "\x00"}, {Error: "\xff"}} {
+			_, err := b.letters().ListDead(t.Context(), invalid)
+			require.ErrorContains(t, err, "DeadFilter.")
+			_, err = b.letters().ReplayAllDead(t.Context(), invalid)
+			require.ErrorContains(t, err, "DeadFilter.")
+		}
+	})
 }
 
 func deadReplayed(t *testing.T, b *inboxBench) {
 	store := b.letters()
 	for _, name := range []string{"a", "b", "c"} {
-		b.die(t, "consumer", name, "topic", "error of "+name)
+		b.addDead(t, inbox.Dead{MessageID: name, Error: "error of " + name})
 	}
 
+	// Another message takes this dead message's idempotency key.
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "taken", IdempotencyKey: "k", Error: "key"}))
 	other := id("holder")
 	other.IdempotencyKey = "k"
 	b.requireOutcome(t, inbox.Fresh, other)
 
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
-	b.fail(t, "a", 1) // both messages are redelivered and fail again
-	b.fail(t, "taken", 1)
-	changed, err := store.ReplayDead(t.Context(), seqs[0], seqs[3], seqs[0], 1<<40)
-	require.NoError(t, err)
-	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 1}, changed, "one waits; the key of another is taken, one never was")
 
-	b.fail(t, "a", 1)
-	b.fail(t, "taken", 2) // not replayed, so its failure count is not reset
-	changed, err = store.ReplayDead(t.Context(), seqs[0])
-	require.NoError(t, err)
-	require.Zero(t, changed.Changed, "it waits already")
+	t.Run("by sequence number", func(t *testing.T) {
+		require.Equal(t, 1, b.recordFailure(t, "a")) // both messages are redelivered and fail again
+		require.Equal(t, 1, b.recordFailure(t, "taken"))
 
-	changed, err = store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "error of b"})
-	require.NoError(t, err)
-	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
-
-	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
-	require.Equal(t, []string{"c", "taken"}, ids)
-
-	for _, name := range []string{"a", "b"} { // a broker delivery is a duplicate of the replayed message
-		outcome, err := b.look(id(name))
+		changed, err := store.ReplayDead(t.Context(), seqs[0], seqs[3], seqs[0], unknownSeq)
 		require.NoError(t, err)
-		require.Equal(t, inbox.Duplicate, outcome)
-	}
+		require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 1}, changed, "the taken key and the unknown row are skipped")
 
-	changed, err = store.DiscardDead(t.Context(), seqs[0])
-	require.NoError(t, err)
-	require.Zero(t, changed.Changed, "it is not dead")
+		require.Equal(t, 1, b.recordFailure(t, "a"))
+		require.Equal(t, 2, b.recordFailure(t, "taken")) // not replayed, so its failure count is not reset
 
-	large := make([]byte, outboxstore.DefaultMaxPayload+1) // the size limit of Accept does not apply to broker messages
-	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "large", Payload: large, Error: "large"}))
-	changed, err = store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "large"})
-	require.NoError(t, err)
-	require.Equal(t, 1, changed.Changed)
+		changed, err = store.ReplayDead(t.Context(), seqs[0])
+		require.NoError(t, err)
+		require.Zero(t, changed.Changed, "it waits already")
+	})
+
+	t.Run("by filter", func(t *testing.T) {
+		changed, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "error of b"})
+		require.NoError(t, err)
+		require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
+
+		ids, _ := b.listDead(t, inboxstore.DeadFilter{})
+		require.Equal(t, []string{"c", "taken"}, ids)
+	})
+
+	t.Run("a broker delivery of a replayed message is a duplicate", func(t *testing.T) {
+		for _, name := range []string{"a", "b"} {
+			outcome, err := b.look(id(name))
+			require.NoError(t, err)
+			require.Equal(t, inbox.Duplicate, outcome)
+		}
+	})
+
+	t.Run("a replayed message is not discarded", func(t *testing.T) {
+		changed, err := store.DiscardDead(t.Context(), seqs[0])
+		require.NoError(t, err)
+		require.Zero(t, changed.Changed, "it is not dead")
+	})
+
+	t.Run("a large message is replayed", func(t *testing.T) {
+		large := make([]byte, outboxstore.DefaultMaxPayload+1) // the size limit of Accept does not apply to broker messages
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "large", Payload: large, Error: "large"}))
+
+		changed, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "large"})
+		require.NoError(t, err)
+		require.Equal(t, 1, changed.Changed)
+	})
 }
 
 func deadReplayedBeside(t *testing.T, b *inboxBench) {
-	b.die(t, "consumer", "m", "topic", "error")
+	b.addDead(t, inbox.Dead{MessageID: "m"})
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
 	first, release := b.hold(t, id("m"))
 
@@ -254,7 +326,8 @@ func deadReplayedBeside(t *testing.T, b *inboxBench) {
 		return answer{err: err}
 	})
 
-	requireBlocked(t, b.bench, 1, replay)
+	requireBlocked(t, b.bench, replay)
+
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 	require.NoError(t, testutil.Receive(t, "the replay", replay, patiently).err)
@@ -264,10 +337,10 @@ func deadReplayedBeside(t *testing.T, b *inboxBench) {
 func deadDiscarded(t *testing.T, b *inboxBench) {
 	store := b.letters()
 	for i := range 4 {
-		b.die(t, "consumer", fmt.Sprint("m", i), "topic", fmt.Sprint("error ", i))
+		b.addDead(t, inbox.Dead{MessageID: fmt.Sprint("m", i), Error: fmt.Sprint("error ", i)})
 	}
-
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
+
 	changed, err := store.DiscardDead(t.Context(), seqs[1], seqs[2])
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 2, Changed: 2}, changed)
@@ -287,11 +360,11 @@ func deadDiscarded(t *testing.T, b *inboxBench) {
 
 func failuresPurged(t *testing.T, b *inboxBench) {
 	for i := range 5 {
-		b.fail(t, fmt.Sprint("m", i), 1)
+		require.Equal(t, 1, b.recordFailure(t, fmt.Sprint("m", i)))
 	}
-
 	purger := b.store.(Purger)
-	n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: time.Hour}, 10)
+
+	n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: time.Hour}, purgeLimit)
 	require.NoError(t, err)
 	require.Zero(t, n)
 

@@ -19,12 +19,13 @@ func buryBeside(t *testing.T, b *inboxBench) {
 		burial := ask(func() answer {
 			return answer{err: b.letters().Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: name, Error: "error"})}
 		})
-		requireBlocked(t, b.bench, 1, burial)
+		requireBlocked(t, b.bench, burial)
 
 		release <- outcome
 		require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, outcome)
 
-		if err := testutil.Receive(t, "Bury to return", burial, patiently).err; outcome == nil {
+		err := testutil.Receive(t, "Bury to return", burial, patiently).err
+		if outcome == nil {
 			require.ErrorIs(t, err, inbox.ErrInFlight)
 		} else {
 			require.NoError(t, err)
@@ -39,10 +40,10 @@ func buryBeside(t *testing.T, b *inboxBench) {
 // replays the others.
 func replayPassesOver(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"a", "b", "c"} {
-		b.die(t, "consumer", name, "topic", "error")
+		b.addDead(t, inbox.Dead{MessageID: name})
 	}
-
 	first, release := b.hold(t, id("b"))
+
 	changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 2}, changed)
@@ -56,13 +57,11 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 func deadReplayedInPages(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"x", "y"} {
 		require.NoError(t, b.letters().Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: name, IdempotencyKey: name, Error: "error"}))
-		again := id("again " + name)
-		again.IdempotencyKey = name
-		b.requireOutcome(t, inbox.Fresh, again)
+		b.requireOutcome(t, inbox.Fresh, identity{id: "again " + name, key: name}.inboxKey())
 	}
 
 	for _, name := range []string{"a", "b", "c"} {
-		b.die(t, "consumer", name, "topic", "error")
+		b.addDead(t, inbox.Dead{MessageID: name})
 	}
 
 	const limit = 2
@@ -72,7 +71,7 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 		if changed.Asked < limit {
 			break
 		}
-		require.Less(t, calls, 10, "it does not come to an end")
+		require.Less(t, calls, 10, "the loop does not end")
 	}
 
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
@@ -82,22 +81,25 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 // Replay resets the failure count, including failures of redeliveries after the message became
 // dead.
 func deadBeginsAnew(t *testing.T, b *inboxBench) {
-	b.die(t, "consumer", "m", "topic", "error")
-	b.fail(t, "m", 1)
-	b.fail(t, "m", 2)
+	b.addDead(t, inbox.Dead{MessageID: "m"})
+	require.Equal(t, 1, b.recordFailure(t, "m"))
+	require.Equal(t, 2, b.recordFailure(t, "m"))
+
 	changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
-	b.fail(t, "m", 1)
+
+	require.Equal(t, 1, b.recordFailure(t, "m"))
 }
 
 // Purging the inbox row of a processed message must not make its earlier failures or its dead copy
 // visible again. Otherwise a replay would process the message twice.
 func deadForgotten(t *testing.T, b *inboxBench) {
-	b.die(t, "consumer", "m", "topic", "error")
-	b.fail(t, "m", 1)
-	b.die(t, "consumer", "other", "topic", "error")
+	b.addDead(t, inbox.Dead{MessageID: "m"})
+	require.Equal(t, 1, b.recordFailure(t, "m"))
+	b.addDead(t, inbox.Dead{MessageID: "other"})
 	b.requireOutcome(t, inbox.Fresh, id("m"))
+
 	requireOnePurged(t, b.store.(Purger), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour})
 
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})

@@ -11,20 +11,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
+// forgetter is a store that can delete the inbox rows of one consumer's processed messages.
 type forgetter interface {
 	ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error)
 }
 
 func forgotten(t *testing.T, b *inboxBench) {
-	keyed := id("keyed")
-	keyed.Tenant = "acme"
-	keyed.IdempotencyKey = "order-1"
+	keyed := identity{id: "keyed", tenant: "acme", key: "order-1"}.inboxKey()
 	own := []inbox.Key{keyed, id("plain"), id(`"quoted" \ é`), id("revived")}
 	others := []inbox.Key{{Consumer: "Consumer", MessageID: "plain"}, {Consumer: "consumer2", MessageID: "plain"}}
+
 	b.bury(t, id("dead"))
 	b.bury(t, id("revived"))
-	b.fail(t, "plain", 1)
-
+	require.Equal(t, 1, b.recordFailure(t, "plain"))
 	for _, key := range append(own, others...) {
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
@@ -33,22 +32,22 @@ func forgotten(t *testing.T, b *inboxBench) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skipf("the dialect cannot forget a consumer: %v", err)
 	}
-
 	require.NoError(t, err)
 	require.EqualValues(t, len(own), n)
 
 	dead, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"dead"}, dead, "a processed message does not become dead again")
 
-	b.fail(t, "plain", 1)
+	require.Equal(t, 1, b.recordFailure(t, "plain"))
 	b.forgetEffects(t)
-	own[0].MessageID = "same key"
 
+	own[0].MessageID = "same key"
 	for _, key := range own {
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
 
 	b.requireOutcome(t, inbox.Duplicate, keyed)
+
 	for _, key := range others {
 		b.requireOutcome(t, inbox.Duplicate, key)
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error { return b.effect(ctx, encode(key)) })) // forgetEffects has deleted it

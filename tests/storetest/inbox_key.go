@@ -22,10 +22,13 @@ func decode(name string) inbox.Key {
 func oncePerConsumer(t *testing.T, b *inboxBench) {
 	one := inbox.Key{Consumer: "one", MessageID: "m"}
 	other := inbox.Key{Consumer: "other", MessageID: "m"}
+
 	b.requireOutcome(t, inbox.Fresh, one)
 	b.requireOutcome(t, inbox.Fresh, other)
+
 	b.requireOutcome(t, inbox.Duplicate, one)
 	b.requireOutcome(t, inbox.Duplicate, other)
+
 	b.requireEffects(t, encode(one), encode(other))
 }
 
@@ -86,60 +89,59 @@ func longestIds(t *testing.T, b *inboxBench) {
 }
 
 func businessKey(t *testing.T, b *inboxBench) {
-	with := func(messageID, tenant, key string) inbox.Key {
-		return inbox.Key{Consumer: "consumer", MessageID: messageID, Tenant: tenant, IdempotencyKey: key}
+	deliver := func(t *testing.T, message identity, want inbox.Outcome) {
+		t.Helper()
+		b.requireOutcome(t, want, message.inboxKey())
 	}
-	b.requireOutcome(t, inbox.Fresh, with("1", "", "k"))
-	b.requireOutcome(t, inbox.Duplicate, with("2", "", "k"))
-	b.requireOutcome(t, inbox.Fresh, with("3", "tenant", "k"))
-	b.requireOutcome(t, inbox.Duplicate, with("4", "tenant", "k"))
-	b.requireOutcome(t, inbox.Fresh, with("5", "", "other"))
-	b.requireOutcome(t, inbox.Duplicate, with("1", "", "another")) // the message ID still deduplicates
-	b.requireOutcome(t, inbox.Duplicate, with("1", "", ""))
 
-	// Messages with an empty idempotency key are not duplicates of each other.
-	b.requireOutcome(t, inbox.Fresh, with("6", "tenant", ""))
-	b.requireOutcome(t, inbox.Fresh, with("7", "tenant", ""))
+	t.Run("a key deduplicates within its tenant", func(t *testing.T) {
+		deliver(t, identity{id: "1", key: "k"}, fresh)
+		deliver(t, identity{id: "2", key: "k"}, duplicate)
+		deliver(t, identity{id: "3", tenant: "tenant", key: "k"}, fresh)
+		deliver(t, identity{id: "4", tenant: "tenant", key: "k"}, duplicate)
+		deliver(t, identity{id: "5", key: "other"}, fresh)
+	})
 
-	another := with("8", "", "k")
-	another.Consumer = "another"
-	b.requireOutcome(t, inbox.Fresh, another)
+	t.Run("the message ID still deduplicates", func(t *testing.T) {
+		deliver(t, identity{id: "1", key: "another"}, duplicate)
+		deliver(t, identity{id: "1"}, duplicate)
+	})
+
+	t.Run("an empty key does not deduplicate", func(t *testing.T) {
+		deliver(t, identity{id: "6", tenant: "tenant"}, fresh)
+		deliver(t, identity{id: "7", tenant: "tenant"}, fresh)
+	})
+
+	t.Run("another consumer has separate keys", func(t *testing.T) {
+		b.requireOutcome(t, fresh, inbox.Key{Consumer: "another", MessageID: "8", IdempotencyKey: "k"})
+	})
 }
 
 // Two messages share an idempotency key, and the first fails. The failure must leave no inbox row.
 // Otherwise the second message would be skipped as a duplicate and the work would never be done.
 func businessKeyIsFree(t *testing.T, b *inboxBench) {
-	first := id("1")
-	second := id("2")
-	first.IdempotencyKey = "k"
-	second.IdempotencyKey = "k"
-	_, err := b.deliver(t.Context(), first, func(context.Context) error { return errPlanned })
+	first := identity{id: "1", key: "k"}.inboxKey()
+	second := identity{id: "2", key: "k"}.inboxKey()
+
+	_, err := b.deliver(t.Context(), first, failingHandler)
 	require.ErrorIs(t, err, errPlanned)
+
 	b.requireOutcome(t, inbox.Fresh, second)
 	b.requireOutcome(t, inbox.Duplicate, first)
 }
 
 // Invalid keys are rejected before they reach the database, so the transaction remains usable.
 func refusedIds(t *testing.T, b *inboxBench) {
-	with := func(change func(*inbox.Key)) inbox.Key {
-		key := id("m")
-		change(&key)
-		return key
-	}
-
 	tooLong := strings.Repeat("x", inbox.MaxID+1)
 	refused := map[error][]inbox.Key{
 		inbox.ErrNoMessageID:      {id("")},
 		inbox.ErrInvalidMessageID: {id(tooLong), id("a\x00b"), id("\x00"), id("a\xc1\xbe"), id("\xed\xa0\x80")},
 		inbox.ErrInvalidKey: {
-			with(func(k *inbox.Key) { k.Consumer = "" }),
-			with(func(k *inbox.Key) { k.Consumer = tooLong }),
-			with(func(k *inbox.Key) { k.Consumer = "a\x00" }),
-			with(func(k *inbox.Key) {
-				k.Tenant = "\xff"
-				k.IdempotencyKey = "k"
-			}),
-			with(func(k *inbox.Key) { k.IdempotencyKey = "\x00" }),
+			{Consumer: "", MessageID: "m"},
+			{Consumer: tooLong, MessageID: "m"},
+			{Consumer: "a\x00", MessageID: "m"},
+			{Consumer: "consumer", MessageID: "m", Tenant: "\xff", IdempotencyKey: "k"},
+			{Consumer: "consumer", MessageID: "m", IdempotencyKey: "\x00"},
 		},
 	}
 
@@ -162,6 +164,7 @@ func hostileText(t *testing.T, b *inboxBench) {
 	texts := []string{
 		`'; DROP TABLE inbox_messages; --`, `"`, `\`, `\'`, `$1`, `?1`, `:id`, `{}`, "a\nb", "\x01\x7f", "\ufeff", "\u202e",
 	}
+
 	for _, text := range texts {
 		key := inbox.Key{Consumer: text, MessageID: text, Tenant: text, IdempotencyKey: text}
 		b.requireOutcome(t, inbox.Fresh, key)
@@ -178,9 +181,10 @@ func hostileText(t *testing.T, b *inboxBench) {
 		Consumer: "consumer", MessageID: "bad", Topic: bad, Payload: []byte(bad), Error: bad,
 		Metadata: map[string]string{bad: bad, "": "", "\x00": "\xff"},
 	}))
-
 	require.NoError(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "empty"}))
+
 	b.requireOutcome(t, inbox.Fresh, id("bad"))
 	b.requireOutcome(t, inbox.Fresh, id("empty"))
+
 	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: bad}), inbox.ErrInvalidMessageID)
 }

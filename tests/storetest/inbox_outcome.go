@@ -18,11 +18,15 @@ import (
 
 var errPlanned = errors.New("planned failure")
 
+// failingHandler is a handler that returns errPlanned.
+func failingHandler(context.Context) error { return errPlanned }
+
 func together(t *testing.T, b *inboxBench) {
-	_, err := b.deliver(t.Context(), id("m"), func(context.Context) error { return errPlanned })
+	_, err := b.deliver(t.Context(), id("m"), failingHandler)
 	require.ErrorIs(t, err, errPlanned)
 	b.requireEffects(t)
 	b.requireFresh(t, id("m"))
+
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 	b.requireEffects(t, encode(id("m")))
 }
@@ -31,6 +35,7 @@ func together(t *testing.T, b *inboxBench) {
 // success. The unit of work must report an error.
 func swallowedError(t *testing.T, b *inboxBench) {
 	b.do(t, `INSERT INTO storetest_unique (name) VALUES ('taken')`)
+
 	outcome, err := b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
 		require.Error(t, b.exec(ctx, `INSERT INTO storetest_unique (name) VALUES ('taken')`))
 		return nil
@@ -48,6 +53,7 @@ func swallowedError(t *testing.T, b *inboxBench) {
 	require.Equal(t, "commit", op.Op)
 	require.NotErrorIs(t, err, uow.ErrOutcomeUnknown, "the server has answered")
 	require.Equal(t, dialect.Other, b.work.Class(err), "this is the handler's fault: %v", err)
+
 	b.requireEffects(t)
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 }
@@ -69,6 +75,7 @@ func failedCommit(t *testing.T, b *inboxBench) {
 	require.Equal(t, "commit", op.Op)
 	require.Equal(t, dialect.Other, b.work.Class(err))
 	require.Zero(t, hooks)
+
 	b.requireEffects(t)
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 }
@@ -107,6 +114,7 @@ func processed(t *testing.T, b *inboxBench) {
 	}))
 }
 
+// bury stores a dead message with the given key. It skips the test if the store is not a [Burier].
 func (b *inboxBench) bury(t *testing.T, key inbox.Key) {
 	t.Helper()
 
@@ -132,7 +140,7 @@ func dead(t *testing.T, b *inboxBench) {
 	b.bury(t, id("m"))
 
 	for range 2 { // the message stays dead if the handler fails again
-		outcome, err := b.deliver(t.Context(), id("m"), func(context.Context) error { return errPlanned })
+		outcome, err := b.deliver(t.Context(), id("m"), failingHandler)
 		require.ErrorIs(t, err, errPlanned)
 		require.Equal(t, inbox.Fresh, outcome)
 	}
@@ -140,6 +148,7 @@ func dead(t *testing.T, b *inboxBench) {
 	gone, err := b.store.Abandon(t.Context(), id("m"))
 	require.NoError(t, err)
 	require.True(t, gone, "a dead row does not keep the message from being handled")
+
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 	b.requireEffects(t, encode(id("m")))
@@ -149,27 +158,26 @@ func dead(t *testing.T, b *inboxBench) {
 // rows with Purge, so the store must have no other dead rows.
 func deadSurvivesFailure(t *testing.T, b *inboxBench, purger Purger) {
 	b.bury(t, id("kept"))
-	_, err := b.deliver(t.Context(), id("kept"), func(context.Context) error { return errPlanned })
+	_, err := b.deliver(t.Context(), id("kept"), failingHandler)
 	require.ErrorIs(t, err, errPlanned)
+
 	keep := inboxstore.Retention{Dead: time.Microsecond}
 	requireOnePurged(t, purger, keep)
-	n, err := purger.Purge(t.Context(), keep, 10)
+
+	n, err := purger.Purge(t.Context(), keep, purgeLimit)
 	require.NoError(t, err)
 	require.Zero(t, n)
 }
 
 // A redelivered dead message is deduplicated by its idempotency key like any other message.
 func deadBusinessKey(t *testing.T, b *inboxBench) {
-	key := func(messageID, key string) inbox.Key {
-		return inbox.Key{Consumer: "consumer", MessageID: messageID, Tenant: "tenant", IdempotencyKey: key}
-	}
 	b.bury(t, id("fixed"))
-	b.requireOutcome(t, inbox.Fresh, key("fixed", "k"))
-	b.requireOutcome(t, inbox.Duplicate, key("again", "k"))
+	b.requireOutcome(t, inbox.Fresh, identity{id: "fixed", tenant: "tenant", key: "k"}.inboxKey())
+	b.requireOutcome(t, inbox.Duplicate, identity{id: "again", tenant: "tenant", key: "k"}.inboxKey())
 
 	b.bury(t, id("late"))
-	b.requireOutcome(t, inbox.Fresh, key("early", "other"))
-	b.requireOutcome(t, inbox.Duplicate, key("late", "other"))
+	b.requireOutcome(t, inbox.Fresh, identity{id: "early", tenant: "tenant", key: "other"}.inboxKey())
+	b.requireOutcome(t, inbox.Duplicate, identity{id: "late", tenant: "tenant", key: "other"}.inboxKey())
 }
 
 func buryHandled(t *testing.T, b *inboxBench) {
@@ -177,7 +185,9 @@ func buryHandled(t *testing.T, b *inboxBench) {
 	if !ok {
 		t.Skip("the store keeps no dead messages")
 	}
+
 	b.requireOutcome(t, inbox.Fresh, id("m"))
+
 	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "m", Error: "e"}), inbox.ErrInFlight)
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
@@ -185,12 +195,12 @@ func buryHandled(t *testing.T, b *inboxBench) {
 func abandoned(t *testing.T, b *inboxBench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	failures := map[string]func(context.Context) error{
-		"error":      func(context.Context) error { return errPlanned },
+		"error":      failingHandler,
 		"panic":      func(context.Context) error { panic("planned") },
 		"goexit":     func(context.Context) error { runtime.Goexit(); return nil },
 		"end of ctx": func(context.Context) error { cancel(); return nil },
 		"rollback only": func(ctx context.Context) error {
-			return b.work.Do(ctx, func(context.Context) error { return errPlanned })
+			return b.work.Do(ctx, failingHandler)
 		},
 	}
 
@@ -204,8 +214,8 @@ func abandoned(t *testing.T, b *inboxBench) {
 				t.Errorf("%s: no error", name)
 			}
 		}()
-
 		testutil.Receive(t, "the goroutine to end", done, patiently)
+
 		gone, err := b.store.Abandon(t.Context(), id(name))
 		require.NoError(t, err)
 		require.True(t, gone, name)
@@ -216,11 +226,12 @@ func abandoned(t *testing.T, b *inboxBench) {
 
 	cancel()
 	b.requireEffects(t)
+
 	b.requireOutcome(t, inbox.Fresh, id("error"))
 
 	gone, err := b.store.Abandon(t.Context(), id("error"))
 	require.NoError(t, err)
-	require.False(t, gone, "the row stands")
+	require.False(t, gone, "the inbox row is committed")
 }
 
 // If the handler ends the transaction itself, the presence of the inbox row shows whether it

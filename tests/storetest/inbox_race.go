@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// answer is the result of a delivery that ran in another goroutine.
 type answer struct {
 	outcome inbox.Outcome
 	err     error
@@ -25,7 +26,7 @@ type answer struct {
 func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan answer {
 	return ask(func() answer {
 		outcome, err := b.deliver(t.Context(), key, nil)
-		return answer{outcome, err}
+		return answer{outcome: outcome, err: err}
 	})
 }
 
@@ -48,7 +49,7 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 			close(working)
 			return <-result
 		})
-		return answer{outcome, err}
+		return answer{outcome: outcome, err: err}
 	})
 
 	testutil.Receive(t, "the handler's start", working, patiently)
@@ -58,20 +59,24 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 func secondSkips(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	second := b.start(t, id("m"))
-	requireBlocked(t, b.bench, 1, second)
+	requireBlocked(t, b.bench, second)
+
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
-	require.Equal(t, answer{inbox.Duplicate, nil}, testutil.Receive(t, "the second delivery", second, patiently))
+	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, answer{outcome: inbox.Duplicate}, testutil.Receive(t, "the second delivery", second, patiently))
+
 	b.requireEffects(t, encode(id("m")))
 }
 
 func secondRuns(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	second := b.start(t, id("m"))
-	requireBlocked(t, b.bench, 1, second)
+	requireBlocked(t, b.bench, second)
+
 	release <- errPlanned
 	require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, errPlanned)
-	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the second delivery", second, patiently))
+	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the second delivery", second, patiently))
+
 	b.requireEffects(t, encode(id("m")))
 }
 
@@ -81,30 +86,33 @@ func twoWait(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	second := b.start(t, id("m"))
 	third := b.start(t, id("m"))
-	requireBlocked(t, b.bench, 2, second, third)
+	requireBlocked(t, b.bench, second, third)
+
 	release <- errPlanned
 	require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, errPlanned)
-	require.ElementsMatch(t, []answer{{inbox.Fresh, nil}, {inbox.Duplicate, nil}}, []answer{testutil.Receive(t, "the second delivery", second, patiently), testutil.Receive(t, "the third delivery", third, patiently)})
+
+	results := []answer{
+		testutil.Receive(t, "the second delivery", second, patiently),
+		testutil.Receive(t, "the third delivery", third, patiently),
+	}
+	require.ElementsMatch(t, []answer{{outcome: inbox.Fresh}, {outcome: inbox.Duplicate}}, results)
 }
 
 // Two messages with the same idempotency key block each other, like two deliveries of one message.
 func businessKeyRaces(t *testing.T, b *inboxBench) {
-	one := id("1")
-	other := id("2")
-	one.IdempotencyKey = "k"
-	other.IdempotencyKey = "k"
-	first, release := b.hold(t, one)
+	first, release := b.hold(t, identity{id: "1", key: "k"}.inboxKey())
 
-	second := b.start(t, other)
-	requireBlocked(t, b.bench, 1, second)
+	second := b.start(t, identity{id: "2", key: "k"}.inboxKey())
+	requireBlocked(t, b.bench, second)
 
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
-	require.Equal(t, answer{inbox.Duplicate, nil}, testutil.Receive(t, "the second delivery", second, patiently))
+	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, answer{outcome: inbox.Duplicate}, testutil.Receive(t, "the second delivery", second, patiently))
 }
 
 func manyAtOnce(t *testing.T, b *inboxBench) {
 	const messages, copies = 10, 4
+
 	var fresh sync.Map
 	var all sync.WaitGroup
 	for copy := range copies {
@@ -121,30 +129,34 @@ func manyAtOnce(t *testing.T, b *inboxBench) {
 			})
 		}
 	}
-
 	all.Wait()
+
 	got := len(b.effects(t))
 	require.Equal(t, messages, got, "lost=%d", messages-got)
 }
 
 func othersDoNotWait(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
-	other := id("m")
-	other.Consumer = "other"
-	b.requireOutcome(t, inbox.Fresh, other)
+
+	b.requireOutcome(t, inbox.Fresh, inbox.Key{Consumer: "other", MessageID: "m"})
 	b.requireOutcome(t, inbox.Fresh, id("another"))
+
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
 func inFlight(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
+
 	// These deliveries time out while the first one is still running.
 	for range 2 {
-		require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, testutil.Receive(t, "the lock wait timeout", b.start(t, id("m")), patiently))
+		second := b.start(t, id("m"))
+		result := testutil.Receive(t, "the second delivery", second, patiently)
+		require.Equal(t, answer{outcome: inbox.InFlight, err: inbox.ErrInFlight}, result)
 	}
+
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 
@@ -152,9 +164,13 @@ func inFlight(t *testing.T, b *inboxBench) {
 func inFlightDead(t *testing.T, b *inboxBench) {
 	b.bury(t, id("m"))
 	first, release := b.hold(t, id("m"))
-	require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, testutil.Receive(t, "the lock wait timeout", b.start(t, id("m")), patiently))
+
+	second := b.start(t, id("m"))
+	result := testutil.Receive(t, "the second delivery", second, patiently)
+	require.Equal(t, answer{outcome: inbox.InFlight, err: inbox.ErrInFlight}, result)
+
 	release <- nil
-	require.Equal(t, answer{inbox.Fresh, nil}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 
@@ -163,6 +179,7 @@ func inFlightDead(t *testing.T, b *inboxBench) {
 func inFlightJoined(t *testing.T, b *inboxBench) {
 	_, release := b.hold(t, id("m"))
 	owners := id("of the owner")
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		if b.LockTimeout {
 			require.NoError(t, b.exec(ctx, `SET LOCAL lock_timeout = '1234ms'`))
@@ -170,6 +187,7 @@ func inFlightJoined(t *testing.T, b *inboxBench) {
 
 		_, err := b.store.TryBegin(ctx, owners)
 		require.NoError(t, err)
+
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
 
@@ -204,7 +222,11 @@ func lockTimeoutUntouched(t *testing.T, b *inboxBench) {
 		key  inbox.Key
 		bury bool
 		want inbox.Outcome
-	}{{id("m"), false, inbox.Fresh}, {id("m"), false, inbox.Duplicate}, {id("dead"), true, inbox.Fresh}} {
+	}{
+		{key: id("m"), want: inbox.Fresh},
+		{key: id("m"), want: inbox.Duplicate},
+		{key: id("dead"), bury: true, want: inbox.Fresh},
+	} {
 		if kind.bury {
 			b.bury(t, kind.key)
 		}
@@ -236,21 +258,24 @@ func uniqueViolation(t *testing.T, b *inboxBench) {
 		return b.exec(ctx, `INSERT INTO storetest_unique (name) VALUES ('taken')`)
 	}
 
-	outcome, err := b.deliver(t.Context(), id("m"), insert)
-	require.Equal(t, inbox.Fresh, outcome)
-	require.Error(t, err, "a duplicate would be acked, and the handler's work lost")
-	require.Equal(t, dialect.Other, b.work.Class(err), "nothing that trying again could fix: %v", err)
-	b.requireFresh(t, id("m"))
-
-	// The handler can also recover from the violation by using a savepoint.
-	outcome, err = b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
-		if b.work.Do(ctx, insert) == nil {
-			return errors.New("the name was taken")
-		}
-		return nil
+	t.Run("the handler returns it", func(t *testing.T) {
+		outcome, err := b.deliver(t.Context(), id("m"), insert)
+		require.Equal(t, inbox.Fresh, outcome)
+		require.Error(t, err, "a duplicate would be acked, and the handler's work lost")
+		require.Equal(t, dialect.Other, b.work.Class(err), "a retry cannot fix it: %v", err)
+		b.requireFresh(t, id("m"))
 	})
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+
+	t.Run("the handler recovers with a savepoint", func(t *testing.T) {
+		outcome, err := b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
+			if b.work.Do(ctx, insert) == nil {
+				return errors.New("the name was taken")
+			}
+			return nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, inbox.Fresh, outcome)
+	})
 }
 
 // Another delivery commits the inbox row after this transaction's first read. At Read Committed,
@@ -260,6 +285,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 	try := func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 		_, err := query[string](ctx, b.work, `SELECT name FROM storetest_effects`) // takes the snapshot
 		require.NoError(t, err)
+
 		if outcome, err := b.deliver(uow.Detach(ctx), key, nil); err != nil {
 			return outcome, err
 		}

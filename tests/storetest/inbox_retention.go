@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
+// purger returns the store as a [Purger], or skips the test.
 func (b *inboxBench) purger(t *testing.T) Purger {
 	t.Helper()
 	purger, ok := b.store.(Purger)
@@ -30,7 +31,7 @@ func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
 	for attempt := 0; n == 0 && attempt < 100; attempt++ {
 		time.Sleep(time.Duration(attempt) * time.Millisecond)
 		var err error
-		n, err = purger.Purge(t.Context(), keep, 10)
+		n, err = purger.Purge(t.Context(), keep, purgeLimit)
 		require.NoError(t, err)
 	}
 
@@ -39,14 +40,19 @@ func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
 
 func purge(t *testing.T, b *inboxBench) {
 	purger := b.purger(t)
-	const rows, limit, atOnce = 5, 2, time.Microsecond
+	const (
+		rows        = 5
+		limit       = 2
+		immediately = time.Microsecond
+	)
+
 	for i := range rows {
 		key := id(fmt.Sprint("m", i))
 		key.IdempotencyKey = key.MessageID // the row still counts only once toward the limit
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
-
 	b.bury(t, id("dead"))
+
 	for _, keep := range []inboxstore.Retention{{}, {Processed: time.Hour, Dead: time.Hour}, {Dead: time.Hour}} {
 		n, err := purger.Purge(t.Context(), keep, limit)
 		require.NoError(t, err)
@@ -59,7 +65,7 @@ func purge(t *testing.T, b *inboxBench) {
 	// The database clock may have millisecond resolution, so the newest row may not have expired
 	// yet.
 	testutil.EventuallyNoError(t, "the purge of every processed row", func() error {
-		n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: atOnce, Dead: time.Hour}, limit)
+		n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: immediately, Dead: time.Hour}, limit)
 		require.NoError(t, err)
 		require.LessOrEqual(t, n, int64(limit))
 		if n > 0 {
@@ -72,23 +78,24 @@ func purge(t *testing.T, b *inboxBench) {
 		}
 		return nil
 	}, patiently)
-
 	require.Equal(t, int64(rows), total, "in chunks of %v", chunks)
-	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: atOnce}, limit)
+
+	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: immediately}, limit)
 	require.NoError(t, err)
-	require.Zero(t, n, "the dead row has a retention of its own")
+	require.Zero(t, n, "the dead row has a separate retention")
 
 	b.forgetEffects(t)
 	key := id("m0")
 	key.IdempotencyKey = "m0"
 	b.requireOutcome(t, inbox.Fresh, key) // both its ID and its idempotency key were purged
-	requireOnePurged(t, purger, inboxstore.Retention{Dead: atOnce})
+
+	requireOnePurged(t, purger, inboxstore.Retention{Dead: immediately})
 	b.requireOutcome(t, inbox.Duplicate, key)
 }
 
-// forgetEffects deletes the recorded effects. Call it after purging inbox rows, so that
+// forgetEffects deletes the recorded effects. An inbox test calls it after purging inbox rows, so that
 // requireInvariant does not report effects without a row.
-func (b *inboxBench) forgetEffects(t *testing.T) {
+func (b *bench) forgetEffects(t *testing.T) {
 	t.Helper()
 	if b.SQL {
 		b.do(t, `DELETE FROM storetest_effects`)
@@ -100,9 +107,11 @@ func (b *inboxBench) forgetEffects(t *testing.T) {
 func purgeUnderWay(t *testing.T, b *inboxBench) {
 	purger := b.purger(t)
 	first, release := b.hold(t, id("m"))
-	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
+
+	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
 	require.NoError(t, err)
 	require.Zero(t, n)
+
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 	b.requireOutcome(t, inbox.Duplicate, id("m"))

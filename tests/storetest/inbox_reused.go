@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
@@ -13,11 +14,13 @@ import (
 func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 	const limit = 2
 	store := b.letters()
+
 	for consumer, done := range map[string]func(inboxstore.Changed) bool{
 		"short page":      func(c inboxstore.Changed) bool { return c.Asked < limit },
 		"nothing changed": func(c inboxstore.Changed) bool { return c.Changed == 0 },
 		"nothing asked":   func(c inboxstore.Changed) bool { return c.Asked == 0 },
 	} {
+		// Each "r" is a row with a generated "reused-" ID, and each "m" is an ordinary dead message.
 		var reused []string
 		for i, kind := range "rrrmrrmmrmmr" {
 			name := fmt.Sprintf("reused-%d", i) // a producer's ID, not a generated ID
@@ -25,7 +28,7 @@ func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 				name = fmt.Sprintf("reused-%026d", i)
 				reused = append(reused, name)
 			}
-			b.die(t, consumer, name, "topic", "error")
+			b.addDead(t, inbox.Dead{Consumer: consumer, MessageID: name})
 		}
 
 		filter := inboxstore.DeadFilter{Consumer: consumer, Limit: limit}
@@ -41,8 +44,8 @@ func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 		if consumer != "short page" {
 			want = append(want, inboxstore.Changed{Skipped: 7})
 		}
-
 		require.Equal(t, want, results, consumer)
+
 		ids, seqs := b.listDead(t, inboxstore.DeadFilter{Consumer: consumer})
 		require.Equal(t, reused, ids)
 

@@ -10,73 +10,94 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
-// requireSeen checks the result of Seen outside a transaction, if the store is a [Seer].
-func (b *inboxBench) requireSeen(t *testing.T, want bool, key inbox.Key) {
+// requireSeen checks that Seen reports a duplicate, unless the driver cannot read outside a transaction.
+func (b *inboxBench) requireSeen(t *testing.T, key inbox.Key) {
 	t.Helper()
-	b.requireSeenIn(t, t.Context(), want, key)
+
+	if seer, ok := b.store.(Seer); ok {
+		seen, err := seer.Seen(t.Context(), key)
+		require.NoError(t, err)
+		require.Equal(t, !b.Blind, seen, "%+q", key)
+	}
 }
 
-func (b *inboxBench) requireSeenIn(t *testing.T, ctx context.Context, want bool, key inbox.Key) {
+// requireUnseen checks that Seen does not report a duplicate.
+func (b *inboxBench) requireUnseen(t *testing.T, ctx context.Context, key inbox.Key) {
 	t.Helper()
-	seer, ok := b.store.(Seer)
-	if !ok {
-		return
+
+	if seer, ok := b.store.(Seer); ok {
+		seen, err := seer.Seen(ctx, key)
+		require.NoError(t, err)
+		require.False(t, seen, "%+q", key)
 	}
-	got, err := seer.Seen(ctx, key)
-	require.NoError(t, err)
-	require.Equal(t, want && !b.Blind, got, "%+q", key)
 }
 
 func seen(t *testing.T, b *inboxBench) {
-	paid := id("paid")
-	again := id("paid again")
-	other := id("paid")
-	paid.IdempotencyKey = "order 1"
-	again.IdempotencyKey = "order 1"
-	other.Consumer = "another"
+	paid := identity{id: "paid", key: "order 1"}.inboxKey()
 
-	for range 2 {
-		b.requireSeen(t, false, paid)
-	}
+	t.Run("new message", func(t *testing.T) {
+		for range 2 {
+			b.requireUnseen(t, t.Context(), paid)
+		}
+	})
 
-	b.requireOutcome(t, inbox.Fresh, paid)
-	for range 3 {
-		b.requireSeen(t, true, paid)
-	}
+	t.Run("processed message", func(t *testing.T) {
+		b.requireOutcome(t, inbox.Fresh, paid)
 
-	b.requireSeen(t, true, again) // matched by its idempotency key
-	b.requireSeen(t, false, other)
+		for range 3 {
+			b.requireSeen(t, paid)
+		}
+	})
 
-	again.Tenant = "another"
-	b.requireSeen(t, false, again)
+	t.Run("same idempotency key", func(t *testing.T) {
+		b.requireSeen(t, identity{id: "paid again", key: "order 1"}.inboxKey())
+	})
 
-	_, err := b.deliver(t.Context(), id("failed"), func(context.Context) error { return errPlanned })
-	require.ErrorIs(t, err, errPlanned)
-	b.requireSeen(t, false, id("failed"))
+	t.Run("another consumer or tenant", func(t *testing.T) {
+		b.requireUnseen(t, t.Context(), inbox.Key{Consumer: "another", MessageID: "paid"})
+		b.requireUnseen(t, t.Context(), identity{id: "paid again", tenant: "another", key: "order 1"}.inboxKey())
+	})
+
+	t.Run("failed message", func(t *testing.T) {
+		_, err := b.deliver(t.Context(), id("failed"), failingHandler)
+		require.ErrorIs(t, err, errPlanned)
+
+		b.requireUnseen(t, t.Context(), id("failed"))
+	})
 
 	if _, ok := b.store.(Burier); ok {
-		b.bury(t, id("dead"))
-		b.requireSeen(t, false, id("dead")) // a redelivery of a dead message must run the handler
-		b.requireOutcome(t, inbox.Fresh, id("dead"))
-		b.requireSeen(t, true, id("dead"))
+		t.Run("dead message", func(t *testing.T) {
+			b.bury(t, id("dead"))
+			b.requireUnseen(t, t.Context(), id("dead")) // a redelivery of a dead message must run the handler
+
+			b.requireOutcome(t, inbox.Fresh, id("dead"))
+			b.requireSeen(t, id("dead"))
+		})
 	}
 
 	if seer, ok := b.store.(Seer); ok {
-		_, err := seer.Seen(t.Context(), id(""))
-		require.ErrorIs(t, err, inbox.ErrNoMessageID)
+		t.Run("no message ID", func(t *testing.T) {
+			_, err := seer.Seen(t.Context(), id(""))
+			require.ErrorIs(t, err, inbox.ErrNoMessageID)
+		})
 	}
 }
 
 func seenBeside(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
-	b.requireSeen(t, false, id("m")) // does not block, although another delivery has locked the row
-	release <- nil
-	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
-	b.requireSeen(t, true, id("m"))
+	t.Run("another delivery's lock does not block it", func(t *testing.T) {
+		first, release := b.hold(t, id("m"))
+		b.requireUnseen(t, t.Context(), id("m"))
 
-	_, err := b.deliver(t.Context(), id("own"), func(ctx context.Context) error {
-		b.requireSeenIn(t, ctx, false, id("own")) // does not see this transaction's uncommitted row
-		return nil
+		release <- nil
+		require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
+		b.requireSeen(t, id("m"))
 	})
-	require.NoError(t, err)
+
+	t.Run("it ignores the transaction in its context", func(t *testing.T) {
+		_, err := b.deliver(t.Context(), id("own"), func(ctx context.Context) error {
+			b.requireUnseen(t, ctx, id("own"))
+			return nil
+		})
+		require.NoError(t, err)
+	})
 }

@@ -28,22 +28,31 @@ func TestD8_InboxStatementsInEveryMode(t *testing.T) {
 			t.Parallel()
 
 			work := d.prepare(t)(t)
-			s := &inboxStatements{inboxstore.New(work), work, d.dialect.Names().Stored, !d.features.Blind}
+			s := &inboxStatements{
+				Store: inboxstore.New(work),
+				work:  work,
+				table: d.dialect.Names().Stored,
+				sees:  !d.features.Blind,
+			}
 			require.NoError(t, s.Check(t.Context()))
-			s.begin(t)
-			s.leases(t)
-			s.deadLetters(t)
-			s.stored(t)
-			s.purges(t)
-			s.sharedLookup(t)
+
+			// The steps share one database, and the purge deletes the rows of the steps before it.
+			t.Run("begin", s.begin)
+			t.Run("leases", s.leases)
+			t.Run("dead letters", s.deadLetters)
+			t.Run("durable inbox", s.stored)
+			t.Run("purge", s.purges)
+			t.Run("shared lookup", s.sharedLookup)
 		})
 	}
 }
 
+// hostile and hostileBytes contain characters that are special in SQL or in a driver's placeholders.
 const hostile = "it's \\ $1 ? \u20ac \n\"x\" -- /*"
 
 var hostileBytes = []byte{0, 1, 0xff, '\'', '\\'}
 
+// inboxStatements runs every statement of an inbox store.
 type inboxStatements struct {
 	*inboxstore.Store
 	work  *uow.UnitOfWork
@@ -61,8 +70,6 @@ func hostileKey(id string) inbox.Key {
 }
 
 func (s *inboxStatements) begin(t *testing.T) {
-	t.Helper()
-
 	keys := []inbox.Key{hostileKey("1"), hostileKey("2"), hostileKey("3")}
 	for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} {
 		s.do(t, func(ctx context.Context) error {
@@ -109,8 +116,6 @@ func (s *inboxStatements) begin(t *testing.T) {
 }
 
 func (s *inboxStatements) leases(t *testing.T) {
-	t.Helper()
-
 	key := hostileKey("leased")
 	take := func(d time.Duration) (lease inbox.Lease) {
 		// The previous lease may not have expired yet.
@@ -135,6 +140,7 @@ func (s *inboxStatements) leases(t *testing.T) {
 	})
 
 	s.do(t, func(ctx context.Context) error { return s.ReleaseLease(ctx, key, lease) })
+
 	take(inboxstore.MinLease)
 	lease = take(time.Minute)
 	s.do(t, func(ctx context.Context) error { return s.CompleteLease(ctx, key, lease) })
@@ -145,27 +151,26 @@ func (s *inboxStatements) leases(t *testing.T) {
 }
 
 func (s *inboxStatements) deadLetters(t *testing.T) {
-	t.Helper()
-
 	ctx := t.Context()
-	fail := func(id string, want int) {
-		attempts, err := s.Fail(ctx, inbox.Failure{Consumer: hostile, MessageID: id, Topic: hostile, Error: hostile})
+	recordFailure := func() (attempts int) {
+		attempts, err := s.Fail(ctx, inbox.Failure{Consumer: hostile, MessageID: hostile, Topic: hostile, Error: hostile})
 		require.NoError(t, err)
-		require.Equal(t, want, attempts)
+		return attempts
 	}
 
-	fail(hostile, 1)
-	fail(hostile, 2)
+	require.Equal(t, 1, recordFailure())
+	require.Equal(t, 2, recordFailure())
 	require.NoError(t, s.Uncount(ctx, hostile, hostile))
-	fail(hostile, 2)
+	require.Equal(t, 2, recordFailure())
 
 	failing, err := s.Failing(ctx, inboxstore.DeadFilter{Consumer: hostile, Topic: hostile, Error: "it's", Limit: 10})
 	require.NoError(t, err)
 	require.Len(t, failing, 1)
 
 	require.NoError(t, s.Forget(ctx, hostile, hostile))
-	fail(hostile, 1)
+	require.Equal(t, 1, recordFailure())
 	require.NoError(t, s.Uncount(ctx, hostile, hostile)) // removes the only attempt
+
 	failing, err = s.Failing(ctx, inboxstore.DeadFilter{Consumer: hostile})
 	require.NoError(t, err)
 	require.Empty(t, failing)
@@ -201,15 +206,13 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 // stored runs the durable inbox's statements with a separate consumer. It accepts messages, renews and releases their
 // leases, and handles them. One message is nacked first, and one becomes dead.
 func (s *inboxStatements) stored(t *testing.T) {
-	t.Helper()
-
 	consumer := hostile + "stored"
 	rich := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
 		Topic: hostile, Message: message.NewMessage(hostile, hostileBytes), Tenant: hostile, IdempotencyKey: hostile, OrderingKey: hostile,
 		ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
 	}}
-
 	rich.Message.Metadata.Set(hostile, hostile)
+
 	accepted := []inboxstore.Envelope{rich, rich}
 	for i := range 3 {
 		accepted = append(accepted, accept(consumer, i))
@@ -228,6 +231,7 @@ func (s *inboxStatements) stored(t *testing.T) {
 
 	_, err := s.AcceptOwn(t.Context(), many...)
 	require.NoError(t, err)
+
 	names, err := s.StoredConsumers(t.Context())
 	require.NoError(t, err)
 	require.Contains(t, names, consumer)
@@ -273,6 +277,7 @@ func (s *inboxStatements) stored(t *testing.T) {
 	})
 }
 
+// accept returns an envelope whose message ID is the given number.
 func accept(consumer string, i int) inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage(fmt.Sprint(i), nil)}}
 }
@@ -325,8 +330,6 @@ func (s *inboxStatements) subscribe(t *testing.T, consumer string, lease time.Du
 }
 
 func (s *inboxStatements) purges(t *testing.T) {
-	t.Helper()
-
 	removed := int64(0)
 	testutil.EventuallyNoError(t, "the purge of every expired row", func() error {
 		n, err := s.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 3)
@@ -346,8 +349,6 @@ func (s *inboxStatements) purges(t *testing.T) {
 
 // sharedLookup runs find_stored and summarize_stored directly, because the store hides their errors with a fallback.
 func (s *inboxStatements) sharedLookup(t *testing.T) {
-	t.Helper()
-
 	queries, err := s.work.Dialect().Load("retry.sql")
 	require.NoError(t, err)
 
@@ -358,6 +359,7 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 	key := hostileKey("lookup")
 	_, _, err = s.Postpone(t.Context(), inbox.Postponed{Key: key, Topic: "t", OrderingKey: hostile + "key"}, func(int) time.Duration { return time.Hour })
 	require.NoError(t, err)
+
 	list, err := json.Marshal([]string{"absent", hostile + "key", key.MessageID})
 	require.NoError(t, err)
 
@@ -367,6 +369,7 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 		rows, err := conn.Query(ctx, queries["find_stored"], rowformat.RetryQueue(hostile), hostile, string(list), string(list))
 		require.NoError(t, err)
 
+		// Each row has the position, starting at 1, of a stored ordering key or of a stored message ID in the list.
 		var found [][2]int
 		require.NoError(t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 			var row [2]int
@@ -374,7 +377,6 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 			found = append(found, row)
 			return err
 		}))
-
 		require.ElementsMatch(t, [][2]int{{2, 0}, {0, 3}}, found)
 
 		rows, err = conn.Query(ctx, queries["summarize_stored"], rowformat.RetryQueue(hostile), hostile)

@@ -41,29 +41,30 @@ func Leased(t *testing.T, h LeasedHarness) {
 		name string
 		run  func(*testing.T, *leasedBench)
 	}{
-		{"A15_LeaseIsTakenOnce", leaseIsTakenOnce},
-		{"A15_ProcessedIsADuplicate", processedIsADuplicate},
-		{"A15_ExpiredLeaseIsTakenOver", expiredLeaseIsTakenOver},
-		{"A15_StaleHolderIsRefused", staleHolderIsRefused},
-		{"A15_ReleasedMessageRunsAtOnce", releasedMessageRunsAtOnce},
-		{"A15_RenewedLeaseHolds", renewedLeaseHolds},
-		{"A15_RolledBackChangeIsNone", rolledBackChangeIsNone},
-		{"A15_OfManyAtOnceOneTakesIt", ofManyAtOnceOneTakesIt},
-		{"A15_A2_BusinessKeyIsHeldAndTakenOver", leasedBusinessKey},
-		{"A15_A4_TransactionalDeliveryOfALeasedMessage", transactionalDeliveryOfALeasedMessage},
-		{"A15_A18_LeasedRowsAreNeverPurged", leasedRowsAreNeverPurged},
-		{"A15_B6_MessageOfADeadProcessIsBuried", messageOfADeadProcessIsBuried},
-		{"A15_B1_MessageOfADeadProcessIsAccepted", messageOfADeadProcessIsAccepted},
-		{"A15_B1_HeldMessageIsNamedByItsID", heldMessageIsNamedByItsID},
-		{"A15_FaultsOfALease", faultsOfALease},
+		{name: "A15_LeaseIsTakenOnce", run: leaseIsTakenOnce},
+		{name: "A15_ProcessedIsADuplicate", run: processedIsADuplicate},
+		{name: "A15_ExpiredLeaseIsTakenOver", run: expiredLeaseIsTakenOver},
+		{name: "A15_StaleHolderIsRefused", run: staleHolderIsRefused},
+		{name: "A15_ReleasedMessageRunsAtOnce", run: releasedMessageRunsAtOnce},
+		{name: "A15_RenewedLeaseHolds", run: renewedLeaseHolds},
+		{name: "A15_RolledBackChangeIsNone", run: rolledBackChangeIsNone},
+		{name: "A15_OfManyAtOnceOneTakesIt", run: ofManyAtOnceOneTakesIt},
+		{name: "A15_A2_BusinessKeyIsHeldAndTakenOver", run: leasedBusinessKey},
+		{name: "A15_A4_TransactionalDeliveryOfALeasedMessage", run: transactionalDeliveryOfALeasedMessage},
+		{name: "A15_A18_LeasedRowsAreNeverPurged", run: leasedRowsAreNeverPurged},
+		{name: "A15_B6_MessageOfADeadProcessIsBuried", run: messageOfADeadProcessIsBuried},
+		{name: "A15_B1_MessageOfADeadProcessIsAccepted", run: messageOfADeadProcessIsAccepted},
+		{name: "A15_B1_HeldMessageIsNamedByItsID", run: heldMessageIsNamedByItsID},
+		{name: "A15_FaultsOfALease", run: faultsOfALease},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			work, store := h.New(t)
-			test.run(t, &leasedBench{newBench(t, work, h.Features), store})
+			test.run(t, &leasedBench{bench: newBench(t, work, h.Features), LeasedStore: store})
 		})
 	}
 }
 
+// leasedBench is a test fixture with an initially empty inbox that supports leases.
 type leasedBench struct {
 	*bench
 	LeasedStore
@@ -98,6 +99,7 @@ func (b *leasedBench) takeOver(t testing.TB, key inbox.Key) (lease inbox.Lease) 
 	return lease
 }
 
+// complete, release and renew each change a lease in a new transaction.
 func (b *leasedBench) complete(key inbox.Key, lease inbox.Lease) error {
 	return b.work.Do(context.Background(), func(ctx context.Context) error { return b.CompleteLease(ctx, key, lease) }, uow.Retry(retries))
 }

@@ -19,6 +19,7 @@ import (
 // While a lease is valid, other callers get InFlight and the lease's remaining time.
 func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
 	held := b.took(t, plainKey("a"), minute)
+
 	outcome, lease := b.take(t, plainKey("a"), minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	assert.Greater(t, lease.Left, minute/2)
@@ -38,6 +39,7 @@ func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
 func processedIsADuplicate(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
 	lease := b.took(t, key, minute)
+
 	seen, err := b.Seen(t.Context(), key)
 	require.NoError(t, err)
 	assert.False(t, seen, "a held message is not handled")
@@ -45,8 +47,9 @@ func processedIsADuplicate(t *testing.T, b *leasedBench) {
 	require.NoError(t, b.complete(key, lease))
 	outcome, _ := b.take(t, key, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
+
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
-	require.ErrorIs(t, b.release(key, lease), inbox.ErrLeaseLost, "what is handled stays so")
+	require.ErrorIs(t, b.release(key, lease), inbox.ErrLeaseLost, "a processed message cannot be released")
 
 	outcome, _ = b.take(t, key, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
@@ -55,8 +58,10 @@ func processedIsADuplicate(t *testing.T, b *leasedBench) {
 func expiredLeaseIsTakenOver(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
 	first := b.took(t, key, shortLease)
+
 	second := b.takeOver(t, key)
 	require.NotEqual(t, first.Receipt, second.Receipt)
+
 	outcome, _ := b.take(t, key, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.NoError(t, b.complete(key, second))
@@ -92,7 +97,9 @@ func staleHolderIsRefused(t *testing.T, b *leasedBench) {
 func releasedMessageRunsAtOnce(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
 	lease := b.took(t, key, minute)
+
 	require.NoError(t, b.release(key, lease))
+
 	second := b.took(t, key, minute)
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
 	require.NoError(t, b.complete(key, second))
@@ -105,6 +112,7 @@ func renewedLeaseHolds(t *testing.T, b *leasedBench) {
 	control := plainKey("control")
 	lease := b.took(t, renewed, shortLease)
 	b.took(t, control, shortLease)
+
 	require.NoError(t, b.renew(renewed, lease, minute))
 	b.takeOver(t, control)
 
@@ -130,8 +138,10 @@ func rolledBackChangeIsNone(t *testing.T, b *leasedBench) {
 	})
 
 	lease := b.took(t, key, minute)
+
 	undone(func(ctx context.Context) error { return b.CompleteLease(ctx, key, lease) })
 	undone(func(ctx context.Context) error { return b.ReleaseLease(ctx, key, lease) })
+
 	outcome, _ := b.take(t, key, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.NoError(t, b.complete(key, lease))
@@ -146,7 +156,8 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 			var all sync.WaitGroup
 			for range 8 {
 				all.Go(func() {
-					if outcome, _ := b.take(t, key, minute); outcome == inbox.Fresh {
+					outcome, _ := b.take(t, key, minute)
+					if outcome == inbox.Fresh {
 						fresh.Add(1)
 					}
 				})
@@ -163,12 +174,8 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 // A second message with the same idempotency key can take over an expired lease. Otherwise it would
 // be blocked until the first message is redelivered.
 func leasedBusinessKey(t *testing.T, b *leasedBench) {
-	first := plainKey("a")
-	second := plainKey("b")
-	first.Tenant = "t"
-	first.IdempotencyKey = "k"
-	second.Tenant = "t"
-	second.IdempotencyKey = "k"
+	first := inbox.Key{Consumer: consumer, MessageID: "a", Tenant: "t", IdempotencyKey: "k"}
+	second := inbox.Key{Consumer: consumer, MessageID: "b", Tenant: "t", IdempotencyKey: "k"}
 
 	unrelated := map[inbox.Key]inbox.Lease{}
 	for _, key := range []inbox.Key{
@@ -217,6 +224,7 @@ func transactionalDeliveryOfALeasedMessage(t *testing.T, b *leasedBench) {
 		return begin(plainKey("expired"))
 	}, patiently)
 	require.Equal(t, inbox.Duplicate, begin(plainKey("expired")))
+
 	require.Equal(t, inbox.Fresh, begin(plainKey("other")))
 
 	outcome, _ := b.take(t, plainKey("other"), minute)
@@ -228,9 +236,10 @@ func leasedRowsAreNeverPurged(t *testing.T, b *leasedBench) {
 	lease := b.took(t, key, minute)
 	done := b.took(t, plainKey("b"), minute)
 	require.NoError(t, b.complete(plainKey("b"), done))
+
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 
-	n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
+	n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
 	require.NoError(t, err)
 	require.Zero(t, n)
 	require.NoError(t, b.complete(key, lease))

@@ -17,6 +17,7 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
 	store := b.LeasedStore.(DeadLetters)
 	dead := inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Payload: []byte("payload"), Error: "error"}
+
 	lease := b.took(t, key, minute)
 	require.ErrorIs(t, store.Bury(t.Context(), dead), inbox.ErrInFlight)
 
@@ -32,6 +33,7 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
 
 	changed, err := store.ReplayDead(t.Context(), rows[0].Seq)
@@ -71,6 +73,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 		e := parcel("held")
 		e.Consumer = plainKey("held").Consumer
 		e.IdempotencyKey = key
+
 		results, err := store.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.AlreadyAccepted, results[0].Outcome)
@@ -78,11 +81,11 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	}
 
 	b.took(t, plainKey("held"), minute)
-	handled := plainKey("handled")
-	open := plainKey("open")
-	handled.IdempotencyKey = "k1"
-	open.IdempotencyKey = "k2"
+
+	handled := inbox.Key{Consumer: consumer, MessageID: "handled", IdempotencyKey: "k1"}
+	open := inbox.Key{Consumer: consumer, MessageID: "open", IdempotencyKey: "k2"}
 	require.NoError(t, b.complete(handled, b.took(t, handled, minute)))
+
 	accept("k1")
 
 	if b.SingleWriter || b.SingleConnection {
@@ -94,6 +97,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 		require.Equal(t, inbox.Fresh, outcome)
 
 		accept("k2")
+
 		both := plainKey("held")
 		both.IdempotencyKey = "k2"
 		again, lease := b.take(t, both, minute)

@@ -13,10 +13,13 @@ func TestLeased(t *testing.T) {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			open := d.prepareSuite(t)
-			storetest.Leased(t, storetest.LeasedHarness{Features: d.features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.LeasedStore) {
-				work := open(t)
-				return work, inboxstore.New(work)
-			}})
+			storetest.Leased(t, storetest.LeasedHarness{
+				Features: d.features,
+				New: func(t testing.TB) (*uow.UnitOfWork, storetest.LeasedStore) {
+					work := open(t)
+					return work, inboxstore.New(work)
+				},
+			})
 		})
 	}
 

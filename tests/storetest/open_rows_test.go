@@ -33,6 +33,7 @@ func TestA21_DriversThatMixUpOpenRows(t *testing.T) {
 
 			require.True(t, rows.Next())
 			require.NoError(t, rows.Err())
+
 			_, err = tx.Exec(`SELECT 1/0`)
 			require.Equal(t, mixes, err == nil, "the failure of the next statement is overlooked: %v", err)
 		})

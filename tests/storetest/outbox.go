@@ -3,6 +3,7 @@ package storetest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -54,85 +55,87 @@ type OutboxHarness struct {
 // Outbox runs the conformance suite for an outbox store. It checks appending, claiming, leases,
 // ordering keys, dead messages and retention. It also runs the forwarder on the store.
 func Outbox(t *testing.T, h OutboxHarness) {
+	singleWriter := h.Features.SingleWriter
+
 	tests := []struct {
 		name string
-		when bool
 		run  func(*testing.T, *outboxBench)
+		omit bool // the subtest does not apply to this store
 	}{
-		{"C1_AppendNeedsAUnitOfWork", true, appendNeedsAUnitOfWork},
-		{"C1_RollbackLeavesNothing", true, rollbackLeavesNothing},
-		{"C1_SavepointTakesItsRowsBack", true, savepointTakesItsRowsBack},
-		{"C1_ResultsComeInTheOrderGiven", true, resultsComeInTheOrderGiven},
-		{"C1_StoredEnvelopeIsReturned", true, storedEnvelopeIsReturned},
-		{"C1_PublisherStagesIntoTheMessagesOwnUnitOfWork", true, publisherStagesIntoTheMessagesOwnUnitOfWork},
-		{"C1_PublisherRefusesAnotherPayloadUnderTheSameID", true, publisherRefusesAnotherPayloadUnderTheSameID},
-		{"C1_PublisherWritesNothingWhenOneMessageHasNoUnitOfWork", true, publisherWritesNothingWhenOneMessageHasNoUnitOfWork},
-		{"B1_DuplicateOfAnOpenTransactionWaits", !h.Features.SingleWriter, duplicateOfAnOpenTransactionWaits},
-		{"B1_LockTimeoutOfTheTransactionIsUntouched", h.Features.LockTimeout, lockTimeoutOfTheTransactionIsUntouched},
-		{"B2_CallersTransactionIsJoined", h.Features.SQL, callersTransactionIsJoined},
-		{"B2_OwnTransactionWhateverTheContextCarries", !h.Features.SingleWriter, ownTransactionWhateverTheContextCarries},
-		{"B3_AnyNumberInOneCall", true, anyNumberInOneCall},
-		{"B3_OppositeOrderCannotDeadlock", true, oppositeOrderCannotDeadlock},
-		{"C2_EveryFaultIsNamedAndTheTransactionStaysUsable", true, everyFaultIsNamedAndTheTransactionStaysUsable},
-		{"C2_PayloadIsAnyBytesAndIsCopied", true, payloadIsAnyBytesAndIsCopied},
-		{"C3_ClaimTakesTheOldestDueFirst", true, claimTakesTheOldestDueFirst},
-		{"C3_DelayedRowComesWhenItIsDue", true, delayedRowComesWhenItIsDue},
-		{"C3_ExpiredLeaseIsTakenOverWithAFreshReceipt", true, expiredLeaseIsTakenOverWithAFreshReceipt},
-		{"C3_ManyClaimersNeverShareARow", true, manyClaimersNeverShareARow},
-		{"C3_ClaimRequestIsChecked", true, claimRequestIsChecked},
-		{"C4_CompleteTakesOnlyTheCurrentReceipt", true, completeTakesOnlyTheCurrentReceipt},
-		{"C4_ReleaseGivesBackAtOnceOrLater", true, releaseGivesBackAtOnceOrLater},
-		{"C4_RenewKeepsOthersAway", true, renewKeepsOthersAway},
-		{"C4_WriteBackOutlivesTheCallersContext", true, writeBackOutlivesTheCallersContext},
-		{"C3_RowThatIsCommittedLateIsPublished", !h.Features.SingleWriter, rowThatIsCommittedLateIsPublished},
-		{"C3_NothingIsOpenWhilePublishing", h.Features.SQL, nothingIsOpenWhilePublishing},
-		{"C4_RunOnceRenewsBetweenMessages", true, runOnceRenewsBetweenMessages},
-		{"C4_RowWhoseLeaseRanOutIsNotPublished", true, rowWhoseLeaseRanOutIsNotPublished},
-		{"C4_LeaseIsRenewedWhilePublishingAndNoLonger", true, leaseIsRenewedWhilePublishingAndNoLonger},
-		{"C5_RejectionsMakeARowDeadAndClaimsDoNot", true, rejectionsMakeARowDeadAndClaimsDoNot},
-		{"C5_RowThatCannotBeDecodedComesWithItsFault", h.Features.SQL, rowThatCannotBeDecodedComesWithItsFault},
-		{"C5_UndecodableRowDiesAlone", h.Features.SQL, undecodableRowDiesAlone},
-		{"C5_RequeuedRowIsPublished", true, requeuedRowIsPublished},
-		{"C5_RequeueAndDiscardTouchDeadRowsOnly", true, requeueAndDiscardTouchDeadRowsOnly},
-		{"C5_ListByEveryField", true, listByEveryField},
-		{"C6_OutageSpendsNothing", true, outageSpendsNothing},
-		{"C6_OutageBesideASuccessSpendsNothing", true, outageBesideASuccessSpendsNothing},
-		{"C6_OutageEndsByItself", true, outageEndsByItself},
-		{"C6_RejectionSpendsOneAndParksItsKey", true, rejectionSpendsOneAndParksItsKey},
-		{"C6_UnclassifiedFailureIsARejectionOnlyBesideASuccess", true, unclassifiedFailureIsARejectionOnlyBesideASuccess},
-		{"C7_OnlyTheOldestUnfinishedRowOpensItsKey", true, onlyTheOldestUnfinishedRowOpensItsKey},
-		{"C7_AGapEndsALane", true, aGapEndsALane},
-		{"C7_DeadRowLetsItsKeyGoOn", true, deadRowLetsItsKeyGoOn},
-		{"C7_RequeuedRowsGoLast", true, requeuedRowsGoLast},
-		{"C7_BatchHoldsManyKeysInTurn", true, batchHoldsManyKeysInTurn},
-		{"C7_KeysTakeTurnsOneByOne", true, keysTakeTurnsOneByOne},
-		{"C7_KeysStayInOrderUnderFailures", true, keysStayInOrderUnderFailures},
-		{"C9_CommitWakes", true, commitWakes},
-		{"C9_CommitWakesTheForwarderAtOnce", true, commitWakesTheForwarderAtOnce},
-		{"C9_OtherProcessesPoll", h.Features.SQL, otherProcessesPoll},
-		{"C10_RunOncePublishesOneBatchInOrder", true, runOncePublishesOneBatchInOrder},
-		{"C10_CancellationStopsBeforeTheNextMessage", true, cancellationStopsBeforeTheNextMessage},
-		{"C10_PanicGoesOnAfterTheOthersAreWrittenBack", true, panicGoesOnAfterTheOthersAreWrittenBack},
-		{"C10_HeldRejectionKeepsTheLease", true, heldRejectionKeepsTheLease},
-		{"C10_RunPublishesUntilItsContextEnds", true, runPublishesUntilItsContextEnds},
-		{"C10_StopDrainsAndGivesBack", true, stopDrainsAndGivesBack},
-		{"C10_PublisherThatDoesNotReturnCannotHoldRun", true, publisherThatDoesNotReturnCannotHoldRun},
-		{"C10_PublisherThatHeedsItsContextIsInterruptedWithoutBlame", true, publisherThatHeedsItsContextIsInterruptedWithoutBlame},
-		{"C10_PanicGoesOnInTheCallersGoroutine", true, panicGoesOnInTheCallersGoroutine},
-		{"C11_PurgeTakesOnlyFinishedRowsPastTheirRetention", true, purgeTakesOnlyFinishedRowsPastTheirRetention},
-		{"C11_RetentionZeroDeletesAtCompletion", true, retentionZeroDeletesAtCompletion},
-		{"C13_ClaimSelectsTopics", true, claimSelectsTopics},
-		{"C13_ExcludedRowBlocksItsKey", true, excludedRowBlocksItsKey},
-		{"C13_ClaimPassesExcludedRows", true, claimPassesExcludedRows},
-		{"C13_ForwardersShareKeysInOrder", true, forwardersShareKeysInOrder},
-		{"A14_CheckNamesTheRemedy", h.Features.SQL && !h.Features.Restricted, checkNamesTheRemedy},
-		{"A19_DatabaseOutageIsSurvived", true, databaseOutageIsSurvived},
-		{"D5_RunMayBeStoppedBeforeItStartsAndStartedAgain", true, runMayBeStoppedBeforeItStartsAndStartedAgain},
-		{"D6_MessageArrivesAsItWasSent", true, messageArrivesAsItWasSent},
+		{name: "C1_AppendNeedsAUnitOfWork", run: appendNeedsAUnitOfWork},
+		{name: "C1_RollbackLeavesNothing", run: rollbackLeavesNothing},
+		{name: "C1_SavepointTakesItsRowsBack", run: savepointTakesItsRowsBack},
+		{name: "C1_ResultsComeInTheOrderGiven", run: resultsComeInTheOrderGiven},
+		{name: "C1_StoredEnvelopeIsReturned", run: storedEnvelopeIsReturned},
+		{name: "C1_PublisherStagesIntoTheMessagesOwnUnitOfWork", run: publisherStagesIntoTheMessagesOwnUnitOfWork},
+		{name: "C1_PublisherRefusesAnotherPayloadUnderTheSameID", run: publisherRefusesAnotherPayloadUnderTheSameID},
+		{name: "C1_PublisherWritesNothingWhenOneMessageHasNoUnitOfWork", run: publisherWritesNothingWhenOneMessageHasNoUnitOfWork},
+		{name: "B1_DuplicateOfAnOpenTransactionWaits", run: duplicateOfAnOpenTransactionWaits, omit: singleWriter},
+		{name: "B1_LockTimeoutOfTheTransactionIsUntouched", run: lockTimeoutOfTheTransactionIsUntouched, omit: !h.Features.LockTimeout},
+		{name: "B2_CallersTransactionIsJoined", run: callersTransactionIsJoined, omit: !h.Features.SQL},
+		{name: "B2_OwnTransactionWhateverTheContextCarries", run: ownTransactionWhateverTheContextCarries, omit: singleWriter},
+		{name: "B3_AnyNumberInOneCall", run: anyNumberInOneCall},
+		{name: "B3_OppositeOrderCannotDeadlock", run: oppositeOrderCannotDeadlock},
+		{name: "C2_EveryFaultIsNamedAndTheTransactionStaysUsable", run: everyFaultIsNamedAndTheTransactionStaysUsable},
+		{name: "C2_PayloadIsAnyBytesAndIsCopied", run: payloadIsAnyBytesAndIsCopied},
+		{name: "C3_ClaimTakesTheOldestDueFirst", run: claimTakesTheOldestDueFirst},
+		{name: "C3_DelayedRowComesWhenItIsDue", run: delayedRowComesWhenItIsDue},
+		{name: "C3_ExpiredLeaseIsTakenOverWithAFreshReceipt", run: expiredLeaseIsTakenOverWithAFreshReceipt},
+		{name: "C3_ManyClaimersNeverShareARow", run: manyClaimersNeverShareARow},
+		{name: "C3_ClaimRequestIsChecked", run: claimRequestIsChecked},
+		{name: "C4_CompleteTakesOnlyTheCurrentReceipt", run: completeTakesOnlyTheCurrentReceipt},
+		{name: "C4_ReleaseGivesBackAtOnceOrLater", run: releaseGivesBackAtOnceOrLater},
+		{name: "C4_RenewKeepsOthersAway", run: renewKeepsOthersAway},
+		{name: "C4_WriteBackOutlivesTheCallersContext", run: writeBackOutlivesTheCallersContext},
+		{name: "C3_RowThatIsCommittedLateIsPublished", run: rowThatIsCommittedLateIsPublished, omit: singleWriter},
+		{name: "C3_NothingIsOpenWhilePublishing", run: nothingIsOpenWhilePublishing, omit: !h.Features.SQL},
+		{name: "C4_RunOnceRenewsBetweenMessages", run: runOnceRenewsBetweenMessages},
+		{name: "C4_RowWhoseLeaseRanOutIsNotPublished", run: rowWhoseLeaseRanOutIsNotPublished},
+		{name: "C4_LeaseIsRenewedWhilePublishingAndNoLonger", run: leaseIsRenewedWhilePublishingAndNoLonger},
+		{name: "C5_RejectionsMakeARowDeadAndClaimsDoNot", run: rejectionsMakeARowDeadAndClaimsDoNot},
+		{name: "C5_RowThatCannotBeDecodedComesWithItsFault", run: rowThatCannotBeDecodedComesWithItsFault, omit: !h.Features.SQL},
+		{name: "C5_UndecodableRowDiesAlone", run: undecodableRowDiesAlone, omit: !h.Features.SQL},
+		{name: "C5_RequeuedRowIsPublished", run: requeuedRowIsPublished},
+		{name: "C5_RequeueAndDiscardTouchDeadRowsOnly", run: requeueAndDiscardTouchDeadRowsOnly},
+		{name: "C5_ListByEveryField", run: listByEveryField},
+		{name: "C6_OutageSpendsNothing", run: outageSpendsNothing},
+		{name: "C6_OutageBesideASuccessSpendsNothing", run: outageBesideASuccessSpendsNothing},
+		{name: "C6_OutageEndsByItself", run: outageEndsByItself},
+		{name: "C6_RejectionSpendsOneAndParksItsKey", run: rejectionSpendsOneAndParksItsKey},
+		{name: "C6_UnclassifiedFailureIsARejectionOnlyBesideASuccess", run: unclassifiedFailureIsARejectionOnlyBesideASuccess},
+		{name: "C7_OnlyTheOldestUnfinishedRowOpensItsKey", run: onlyTheOldestUnfinishedRowOpensItsKey},
+		{name: "C7_AGapEndsALane", run: aGapEndsALane},
+		{name: "C7_DeadRowLetsItsKeyGoOn", run: deadRowLetsItsKeyGoOn},
+		{name: "C7_RequeuedRowsGoLast", run: requeuedRowsGoLast},
+		{name: "C7_BatchHoldsManyKeysInTurn", run: batchHoldsManyKeysInTurn},
+		{name: "C7_KeysTakeTurnsOneByOne", run: keysTakeTurnsOneByOne},
+		{name: "C7_KeysStayInOrderUnderFailures", run: keysStayInOrderUnderFailures},
+		{name: "C9_CommitWakes", run: commitWakes},
+		{name: "C9_CommitWakesTheForwarderAtOnce", run: commitWakesTheForwarderAtOnce},
+		{name: "C9_OtherProcessesPoll", run: otherProcessesPoll, omit: !h.Features.SQL},
+		{name: "C10_RunOncePublishesOneBatchInOrder", run: runOncePublishesOneBatchInOrder},
+		{name: "C10_CancellationStopsBeforeTheNextMessage", run: cancellationStopsBeforeTheNextMessage},
+		{name: "C10_PanicGoesOnAfterTheOthersAreWrittenBack", run: panicGoesOnAfterTheOthersAreWrittenBack},
+		{name: "C10_HeldRejectionKeepsTheLease", run: heldRejectionKeepsTheLease},
+		{name: "C10_RunPublishesUntilItsContextEnds", run: runPublishesUntilItsContextEnds},
+		{name: "C10_StopDrainsAndGivesBack", run: stopDrainsAndGivesBack},
+		{name: "C10_PublisherThatDoesNotReturnCannotHoldRun", run: publisherThatDoesNotReturnCannotHoldRun},
+		{name: "C10_PublisherThatHeedsItsContextIsInterruptedWithoutBlame", run: publisherThatHeedsItsContextIsInterruptedWithoutBlame},
+		{name: "C10_PanicGoesOnInTheCallersGoroutine", run: panicGoesOnInTheCallersGoroutine},
+		{name: "C11_PurgeTakesOnlyFinishedRowsPastTheirRetention", run: purgeTakesOnlyFinishedRowsPastTheirRetention},
+		{name: "C11_RetentionZeroDeletesAtCompletion", run: retentionZeroDeletesAtCompletion},
+		{name: "C13_ClaimSelectsTopics", run: claimSelectsTopics},
+		{name: "C13_ExcludedRowBlocksItsKey", run: excludedRowBlocksItsKey},
+		{name: "C13_ClaimPassesExcludedRows", run: claimPassesExcludedRows},
+		{name: "C13_ForwardersShareKeysInOrder", run: forwardersShareKeysInOrder},
+		{name: "A14_CheckNamesTheRemedy", run: checkNamesTheRemedy, omit: !h.Features.SQL || h.Features.Restricted},
+		{name: "A19_DatabaseOutageIsSurvived", run: databaseOutageIsSurvived},
+		{name: "D5_RunMayBeStoppedBeforeItStartsAndStartedAgain", run: runMayBeStoppedBeforeItStartsAndStartedAgain},
+		{name: "D6_MessageArrivesAsItWasSent", run: messageArrivesAsItWasSent},
 	}
 
 	for _, test := range tests {
-		if test.when {
+		if !test.omit {
 			t.Run(test.name, func(t *testing.T) { test.run(t, newOutboxBench(t, h.New, h.Features)) })
 		}
 	}
@@ -155,7 +158,7 @@ func newOutboxBench(t *testing.T, open func(testing.TB) (store, second OutboxSto
 	store, second := open(t)
 	work := store.UnitOfWork()
 	require.NoError(t, work.Validate())
-	return &outboxBench{&bench{Features: f, work: work}, store, second}
+	return &outboxBench{bench: &bench{Features: f, work: work}, OutboxStore: store, second: second}
 }
 
 // table returns the quoted name of the outbox table, for use in test statements.
@@ -190,6 +193,7 @@ func (b *outboxBench) add(t testing.TB, envelopes ...outboxstore.Envelope) []out
 	return results
 }
 
+// claim leases up to limit rows for a minute.
 func (b *outboxBench) claim(t testing.TB, limit int) []outboxstore.Claimed {
 	t.Helper()
 	claimed, err := b.Claim(context.Background(), request(limit))
@@ -206,6 +210,7 @@ func (b *outboxBench) claimAsMemory(t testing.TB) []outboxstore.Claimed {
 	return b.claim(t, 10)
 }
 
+// stats returns the number of rows in each state, without the age of the oldest row.
 func (b *outboxBench) stats(t testing.TB) outboxstore.Stats {
 	t.Helper()
 	stats, err := b.Stats(context.Background())
@@ -224,26 +229,23 @@ func (b *outboxBench) awaitStats(t testing.TB, what string, want outboxstore.Sta
 func (b *outboxBench) kill(t testing.TB, ids ...string) {
 	t.Helper()
 
-	for len(ids) > 0 {
+	remaining := slices.Clone(ids)
+	for len(remaining) > 0 {
 		claimed := b.claim(t, 100)
 		require.NotEmpty(t, claimed)
 
 		var rejections []outboxstore.Rejection
 		var releases []outboxstore.Release
 		for _, c := range claimed {
-			killed := false
-			for i, id := range ids {
-				if id == c.Envelope.Message.UUID {
-					ids = append(ids[:i:i], ids[i+1:]...)
-					killed = true
-					rejections = append(rejections, outboxstore.Rejection{Lease: c.Lease, Error: "no to " + id, Allowed: 1})
-					break
-				}
+			id := c.Envelope.Message.UUID
+			i := slices.Index(remaining, id)
+			if i < 0 {
+				releases = append(releases, outboxstore.Release{Lease: c.Lease})
+				continue
 			}
 
-			if !killed {
-				releases = append(releases, outboxstore.Release{Lease: c.Lease})
-			}
+			remaining = slices.Delete(remaining, i, i+1)
+			rejections = append(rejections, outboxstore.Rejection{Lease: c.Lease, Error: "no to " + id, Allowed: 1})
 		}
 
 		_, err := b.Reject(context.Background(), rejections)
@@ -257,10 +259,12 @@ func request(limit int) outboxstore.ClaimRequest {
 	return outboxstore.ClaimRequest{Owner: "test", Limit: limit, Lease: time.Minute}
 }
 
+// envelope returns a message for the topic "orders", without an ordering key.
 func envelope(id string) outboxstore.Envelope {
 	return outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, []byte("payload of "+id))}
 }
 
+// keyed is like envelope, but the message has an ordering key.
 func keyed(id, key string) outboxstore.Envelope {
 	e := envelope(id)
 	e.OrderingKey = key

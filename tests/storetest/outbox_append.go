@@ -25,6 +25,7 @@ var errUndo = errors.New("undo")
 func appendNeedsAUnitOfWork(t *testing.T, b *outboxBench) {
 	_, err := b.Append(t.Context(), envelope("a"))
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
+
 	require.ErrorIs(t, b.Publisher().Publish("orders", message.NewMessage("a", nil)), uow.ErrNoTransaction)
 }
 
@@ -32,10 +33,11 @@ func rollbackLeavesNothing(t *testing.T, b *outboxBench) {
 	err := b.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Append(ctx, envelope("a"))
 		require.NoError(t, err)
-		assert.Empty(t, b.claimAsMemory(t), "a staged row is nobody's business")
+		assert.Empty(t, b.claimAsMemory(t), "an uncommitted row cannot be claimed")
 		return errUndo
 	})
 	require.ErrorIs(t, err, errUndo)
+
 	require.Empty(t, b.claim(t, 10))
 	assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("a"))[0].Outcome)
 }
@@ -65,12 +67,15 @@ func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 	sameKey := envelope("other id")
 	sameKey.IdempotencyKey = "k1"
 	sameKey.Tenant = "t"
+
 	otherTenant := envelope("other tenant")
 	otherTenant.IdempotencyKey = "k1"
+
 	otherTopic := envelope("stored")
 	otherTopic.Topic = "audit"
 
 	results := b.add(t, envelope("z"), envelope("stored"), sameKey, envelope("a"), otherTenant, otherTopic, envelope("z"), sameKey)
+
 	var outcomes []outboxstore.Outcome
 	var stored []string
 	for _, r := range results {
@@ -78,15 +83,20 @@ func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 		stored = append(stored, r.Envelope.Message.UUID)
 	}
 
-	yes := outboxstore.Enqueued
-	no := outboxstore.AlreadyEnqueued
-	assert.Equal(t, []outboxstore.Outcome{yes, no, no, yes, yes, yes, no, no}, outcomes)
+	const (
+		added = outboxstore.Enqueued
+		known = outboxstore.AlreadyEnqueued
+	)
+	assert.Equal(t, []outboxstore.Outcome{added, known, known, added, added, added, known, known}, outcomes)
 	assert.Equal(t, []string{"z", "stored", "stored", "a", "other tenant", "stored", "z", "stored"}, stored)
+
 	assert.Equal(t, seq, results[1].Seq)
 	assert.Equal(t, seq, results[2].Seq)
 	assert.Equal(t, results[0].Seq, results[6].Seq)
+
 	assert.False(t, results[1].Conflict)
 	assert.True(t, results[2].Conflict, "same key, other payload")
+
 	assert.Less(t, results[0].Seq, results[3].Seq, "numbers follow the order given, not that of the ids")
 	assert.Less(t, results[3].Seq, results[4].Seq)
 }
@@ -101,6 +111,7 @@ func storedEnvelopeIsReturned(t *testing.T, b *outboxBench) {
 	e.OccurredAt = time.Date(2020, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.DueAt = time.Date(2021, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.Message.Metadata = message.Metadata{"html": "<a href=\"x\">&\u2028</a>", "empty": "", "k\"ey": "\\ \n ü"}
+
 	b.add(t, e)
 
 	again := b.add(t, e)[0]
@@ -120,6 +131,7 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 		bad := envelope(long)
 		bad.Topic = ""
 		bad.Source = "a\x00b"
+
 		big := envelope("big")
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
 		big.Message.Metadata = message.Metadata{"k": strings.Repeat("v", outboxstore.MaxMetadata), "bad": "\xff"}
@@ -153,6 +165,7 @@ func payloadIsAnyBytesAndIsCopied(t *testing.T, b *outboxBench) {
 	e := envelope("bytes")
 	e.Message.Payload = bytes.Clone(every)
 	e.Message.Metadata = message.Metadata{"k": "v"}
+
 	empty := envelope("empty")
 	empty.Message.Payload = nil
 
@@ -211,6 +224,7 @@ func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 
 	for round := range rounds {
 		var wg sync.WaitGroup
+
 		fresh := make([]int, 2)
 		for side := range 2 {
 			batch := make([]outboxstore.Envelope, n)
@@ -252,10 +266,14 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 	for _, outcome := range []struct {
 		err  error
 		want outboxstore.Outcome
-	}{{nil, outboxstore.AlreadyEnqueued}, {errUndo, outboxstore.Enqueued}} {
+	}{
+		{err: nil, want: outboxstore.AlreadyEnqueued},
+		{err: errUndo, want: outboxstore.Enqueued},
+	} {
 		id := fmt.Sprint("m", outcome.want)
 		staged := make(chan struct{})
 		finish := make(chan struct{})
+
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_ = b.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
@@ -275,6 +293,7 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 			require.NoError(t, err)
 			assert.Equal(t, outcome.want, results[0].Outcome)
 			assert.Equal(t, outboxstore.Enqueued, results[1].Outcome)
+
 			_, err = b.second.Append(ctx, envelope(id+"++"))
 			return err
 		}))
@@ -293,13 +312,15 @@ func callersTransactionIsJoined(t *testing.T, b *outboxBench) {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
 		tx := conn.Native()
+
 		results, err := store.AppendTx(context.Background(), tx, envelope("given"))
 		require.NoError(t, err)
 		assert.Equal(t, outboxstore.Enqueued, results[0].Outcome)
 
 		results, err = b.Append(ctx, envelope("given"), envelope("carried"))
 		require.NoError(t, err)
-		assert.Equal(t, []outboxstore.Outcome{outboxstore.AlreadyEnqueued, outboxstore.Enqueued}, []outboxstore.Outcome{results[0].Outcome, results[1].Outcome})
+		assert.Equal(t, outboxstore.AlreadyEnqueued, results[0].Outcome)
+		assert.Equal(t, outboxstore.Enqueued, results[1].Outcome)
 
 		_, err = store.AppendTx(context.Background(), tx, envelope("refused"), envelope(""))
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
@@ -313,10 +334,12 @@ func ownTransactionWhateverTheContextCarries(t *testing.T, b *outboxBench) {
 	require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Append(ctx, envelope("carried"))
 		require.NoError(t, err)
+
 		_, err = b.AppendOwn(ctx, envelope("own"))
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
+
 	require.Equal(t, []string{"own"}, ids(b.claim(t, 10)))
 }
 
@@ -324,10 +347,12 @@ func waitForAnOpenTransactionIsBounded(t *testing.T, b *outboxBench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Append(ctx, envelope("a"))
 		require.NoError(t, err)
+
 		_, err = b.second.AppendOwn(t.Context(), envelope("a"))
 		require.Error(t, err)
 		return nil
 	}))
+
 	require.Equal(t, []string{"a"}, ids(b.claim(t, 10)))
 }
 

@@ -16,11 +16,12 @@ import (
 
 func claimTakesTheOldestDueFirst(t *testing.T, b *outboxBench) {
 	hourAgo := time.Now().Add(-time.Hour).Truncate(time.Microsecond)
+
 	old := envelope("old")
-	older := envelope("older")
-	later := envelope("later")
 	old.OccurredAt = hourAgo
+	older := envelope("older")
 	older.OccurredAt = hourAgo.Add(-time.Hour)
+	later := envelope("later")
 	later.DueAt = time.Now().Add(time.Hour)
 	future := envelope("from a clock ahead")
 	future.OccurredAt = time.Now().Add(time.Hour)
@@ -30,6 +31,7 @@ func claimTakesTheOldestDueFirst(t *testing.T, b *outboxBench) {
 	assert.Equal(t, []string{"older", "old"}, ids(first))
 	assert.Equal(t, []string{"new", "from a clock ahead"}, ids(b.claim(t, 10)))
 	assert.Empty(t, b.claim(t, 10))
+
 	assert.Equal(t, 1, first[0].Attempt)
 	assert.Equal(t, hourAgo.Add(-time.Hour).UTC(), first[0].Envelope.OccurredAt.UTC())
 	assert.WithinDuration(t, time.Now().Add(time.Minute), first[0].Until, 30*time.Second)
@@ -55,6 +57,7 @@ func delayedRowComesWhenItIsDue(t *testing.T, b *outboxBench) {
 
 func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"), keyed("b", "k"), keyed("c", "k"))
+
 	short := request(10)
 	short.Lease = 50 * time.Millisecond
 	first, err := b.Claim(t.Context(), short)
@@ -72,7 +75,7 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 	assert.Equal(t, 2, second[0].Attempt)
 	assert.NotEqual(t, first[0].Lease.Receipt, second[0].Lease.Receipt)
 
-	n, err := b.Complete(t.Context(), leases(first), true)
+	n, err := b.Complete(t.Context(), leases(first), retainRows)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 	assert.Zero(t, n, "the stale holder changes nothing")
 }
@@ -94,8 +97,8 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 		}
 		batch = append(batch, e)
 	}
-
 	b.add(t, batch...)
+
 	var mu sync.Mutex
 	seen := map[string]int{}
 	var wg sync.WaitGroup
@@ -122,7 +125,7 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 				}
 				mu.Unlock()
 
-				_, err = store.Complete(t.Context(), leases(claimed), true)
+				_, err = store.Complete(t.Context(), leases(claimed), retainRows)
 				assert.NoError(t, err)
 
 				if len(claimed) == 0 || b.SingleWriter {
@@ -131,8 +134,8 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 			}
 		})
 	}
-
 	wg.Wait()
+
 	for id, times := range seen {
 		require.Equal(t, 1, times, id)
 	}
@@ -140,6 +143,7 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 
 func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("a1", "a"), keyed("b1", "b"), keyed("a2", "a"), keyed("a3", "a"), keyed("b2", "b"), envelope("free"))
+
 	perKey := request(10)
 	perKey.PerKey = 2
 	first, err := b.Claim(t.Context(), perKey)
@@ -147,17 +151,22 @@ func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 	require.Equal(t, []string{"a1", "b1", "a2", "b2", "free"}, ids(first))
 	require.Empty(t, b.claim(t, 10), "a3 waits for a1 and a2")
 
+	leaseOf := map[string]outboxstore.Lease{}
+	for _, c := range first {
+		leaseOf[c.Envelope.Message.UUID] = c.Lease
+	}
+
 	// a2 is released while a1 is still leased.
-	_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: first[2].Lease}})
+	_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: leaseOf["a2"]}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 10))
 
 	// a1 is rejected and will be retried in an hour, which blocks its ordering key.
-	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: first[0].Lease, Delay: time.Hour, Allowed: 5}})
+	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: leaseOf["a1"], Delay: time.Hour, Allowed: 5}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 10))
 
-	_, err = b.Complete(t.Context(), []outboxstore.Lease{first[1].Lease, first[3].Lease, first[4].Lease}, true)
+	_, err = b.Complete(t.Context(), []outboxstore.Lease{leaseOf["b1"], leaseOf["b2"], leaseOf["free"]}, retainRows)
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 10))
 }
@@ -190,6 +199,7 @@ func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, 
 	release(first[0])
 	add(envelope("x"))
 	add(envelope("y"))
+
 	second := claim(3)
 	require.Equal(t, []string{"1", "x", "y"}, ids(second), "2 is leased, so 3 waits and does not count toward the limit")
 
@@ -201,7 +211,9 @@ func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, 
 	release(first[1])
 
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		_, err := query[int64](ctx, b.work, fmt.Sprintf("SELECT seq FROM %s WHERE seq = %d FOR UPDATE", b.work.Dialect().Rewrite(table), first[1].Lease.Seq))
+		lockRow := fmt.Sprintf("SELECT seq FROM %s WHERE seq = %d FOR UPDATE",
+			b.work.Dialect().Rewrite(table), first[1].Lease.Seq)
+		_, err := query[int64](ctx, b.work, lockRow)
 		assert.Equal(t, []string{"1"}, ids(claim(10)), "2 is locked, so 3 waits")
 		return err
 	}))
@@ -209,9 +221,11 @@ func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, 
 
 func deadRowLetsItsKeyGoOn(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("1", "k"), keyed("2", "k"))
+
 	out := b.claim(t, 1)
 	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: out[0].Lease, Error: "no", Allowed: 1}})
 	require.NoError(t, err)
+
 	assert.Equal(t, []string{"2"}, ids(b.claim(t, 10)))
 }
 
@@ -229,7 +243,7 @@ func batchHoldsManyKeysInTurn(t *testing.T, b *outboxBench) {
 	}
 
 	b.add(t, append(batch, keyed("due", "z"))...)
-	assert.Equal(t, []string{"due"}, ids(b.claim(t, 10)), "a key behind many that wait is found at once")
+	assert.Equal(t, []string{"due"}, ids(b.claim(t, 10)), "the first claim finds a key behind many scheduled keys")
 
 	b.add(t, keyed("first", "a"))
 	assert.Equal(t, []string{"first"}, ids(b.claim(t, 10)))
@@ -242,12 +256,13 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 	}
 
 	b.add(t, batch...)
+
 	keys := map[string]bool{}
 	for range 6 {
 		claimed := b.claim(t, 1)
 		require.Len(t, claimed, 1)
 		keys[claimed[0].Envelope.OrderingKey] = true
-		_, err := b.Complete(t.Context(), leases(claimed), true)
+		_, err := b.Complete(t.Context(), leases(claimed), retainRows)
 		require.NoError(t, err)
 	}
 
@@ -260,6 +275,7 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 func rowThatIsCommittedLateIsPublished(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
+
 	late := envelope("late")
 	late.DueAt = time.Now().Add(-time.Hour)
 

@@ -40,10 +40,10 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 
 	parts, err := fs.ReadFile(dialect.SQLite.SQL, "parts.sql")
 	require.NoError(t, err)
-	own := dialect.SQLite
 	planner, err := fs.ReadFile(dialect.SQLite.SQL, "planner.sql")
 	require.NoError(t, err)
 
+	own := dialect.SQLite
 	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
 	s := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 	require.NoError(t, s.Check(t.Context()))
@@ -57,11 +57,11 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, claimed, 3)
 
-	n, err := s.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease, claimed[1].Lease}, true)
+	n, err := s.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease, claimed[1].Lease}, retainRows)
 	require.NoError(t, err)
 	require.Equal(t, 2, n)
 
-	n, err = s.Complete(t.Context(), []outboxstore.Lease{claimed[2].Lease, claimed[0].Lease}, false)
+	n, err = s.Complete(t.Context(), []outboxstore.Lease{claimed[2].Lease, claimed[0].Lease}, deleteRows)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 	require.Equal(t, 1, n)
 
@@ -71,6 +71,8 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.Equal(t, outboxstore.AlreadyEnqueued, again[0].Outcome, "it was kept")
 	require.Equal(t, outboxstore.Enqueued, again[1].Outcome, "it was deleted")
 
+	// A dialect with neither set of statements is invalid.
 	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: newer.ReplaceAll(builtIn, nil)}}
-	require.ErrorContains(t, outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t)).Validate(), "complete, remove")
+	incomplete := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
+	require.ErrorContains(t, incomplete.Validate(), "complete, remove")
 }

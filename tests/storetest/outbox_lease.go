@@ -18,6 +18,7 @@ import (
 func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("first"), envelope("second"), envelope("third"))
 	claimed := b.claim(t, 10)
+
 	released := time.Now()
 	n, err := b.Release(t.Context(), []outboxstore.Release{{Lease: claimed[0].Lease}, {Lease: claimed[1].Lease, Delay: 300 * time.Millisecond}})
 	require.NoError(t, err)
@@ -38,8 +39,8 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	require.Equal(t, []string{"second"}, ids(delayed))
 	assert.NotEqual(t, claimed[1].Lease.Receipt, delayed[0].Lease.Receipt)
 
-	_, err = b.Complete(t.Context(), []outboxstore.Lease{claimed[1].Lease}, true)
-	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "the receipt of before the delay is worth nothing")
+	_, err = b.Complete(t.Context(), []outboxstore.Lease{claimed[1].Lease}, retainRows)
+	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "the token from before the release is stale")
 }
 
 func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
@@ -59,7 +60,7 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	time.Sleep(150 * time.Millisecond) // outlast the original lease; there is no event to wait for
 	require.Empty(t, b.claim(t, 1))
 
-	_, err = b.Complete(t.Context(), leases(claimed), true)
+	_, err = b.Complete(t.Context(), leases(claimed), retainRows)
 	require.NoError(t, err)
 	_, err = b.Renew(t.Context(), leases(claimed), time.Minute)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
@@ -70,9 +71,9 @@ func writeBackOutlivesTheCallersContext(t *testing.T, b *outboxBench) {
 	claimed := b.claim(t, 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := b.Complete(ctx, leases(claimed)[:1], true)
-	require.NoError(t, err)
 
+	_, err := b.Complete(ctx, leases(claimed)[:1], retainRows)
+	require.NoError(t, err)
 	_, err = b.Release(ctx, []outboxstore.Release{{Lease: claimed[1].Lease}})
 	require.NoError(t, err)
 	_, err = b.Reject(ctx, []outboxstore.Rejection{{Lease: claimed[2].Lease, Allowed: 2}})
@@ -85,6 +86,7 @@ func writeBackOutlivesTheCallersContext(t *testing.T, b *outboxBench) {
 
 func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
+
 	for range 10 {
 		_, err := b.Release(t.Context(), []outboxstore.Release{{Lease: b.claim(t, 1)[0].Lease}})
 		require.NoError(t, err)
@@ -97,40 +99,45 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 		_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "\x00\xff" + strings.Repeat("e", 5000), Allowed: 3}})
 		require.NoError(t, err)
 	}
-
 	require.Empty(t, b.claim(t, 1))
+
 	stats, err := b.Stats(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, stats)
 	assert.Equal(t, outboxstore.AlreadyEnqueued, b.add(t, envelope("a"))[0].Outcome)
 
 	if b.SQL {
-		assert.Equal(t, 1, b.countRows(t, "state = 'dead' AND rejections = 3 AND attempt = 13 AND length(last_error) BETWEEN 2000 AND 2052"))
+		assert.Equal(t, 1, b.countRows(t,
+			"state = 'dead' AND rejections = 3 AND attempt = 13 AND length(last_error) BETWEEN 2000 AND 2052"))
 	}
 }
 
 func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
 	claimed := b.claim(t, 1)
+
 	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "panic", Allowed: 2, Hold: true}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 1))
 
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "panic", Allowed: 2, Hold: true}})
 	require.NoError(t, err)
+
 	stats, err := b.Stats(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, int64(1), stats.Dead)
 }
 
 func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) {
+	// The outbox gets rows in every state.
 	b.add(t, envelope("published 1"), envelope("published 2"), envelope("dead"))
 	out := b.claim(t, 3)
-	_, err := b.Complete(t.Context(), leases(out)[:2], true)
+	_, err := b.Complete(t.Context(), leases(out)[:2], retainRows)
 	require.NoError(t, err)
 
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: out[2].Lease, Allowed: 1}})
 	require.NoError(t, err)
+
 	b.add(t, envelope("leased"))
 	b.claim(t, 1)
 	b.add(t, envelope("pending"))
@@ -164,6 +171,7 @@ func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) 
 func rowThatCannotBeDecodedComesWithItsFault(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("bad"), envelope("good"))
 	b.doTable(t, "UPDATE %s SET metadata = '[1' WHERE message_id = 'bad'")
+
 	claimed := b.claim(t, 10)
 	require.Equal(t, []string{"bad", "good"}, ids(claimed))
 	require.Error(t, claimed[0].Fault)
@@ -175,6 +183,7 @@ func claimRequestIsChecked(t *testing.T, b *outboxBench) {
 	for _, field := range []string{"Owner", "Limit", "Lease"} {
 		require.ErrorContains(t, err, field)
 	}
+
 	_, err = b.Renew(t.Context(), nil, 0)
 	require.Error(t, err)
 	require.NotErrorIs(t, errors.Unwrap(err), outboxstore.ErrLeaseLost)
@@ -183,9 +192,9 @@ func claimRequestIsChecked(t *testing.T, b *outboxBench) {
 func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 	for _, keep := range []bool{true, false} {
 		a := fmt.Sprint("a", keep)
-		z := fmt.Sprint("b", keep)
-		b.add(t, envelope(a), envelope(z))
+		b.add(t, envelope(a), envelope(fmt.Sprint("b", keep)))
 		claimed := b.claim(t, 10)
+
 		forged := claimed[1].Lease
 		forged.Receipt = "forged"
 
@@ -200,7 +209,7 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		assert.NotContains(t, fmt.Sprintf("%v %+v %#v", lost.Lost, lost.Lost, lost.Lost), "forged", "no format shows a receipt")
 
 		_, err = b.Complete(t.Context(), leases(claimed)[:1], keep)
-		require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a second time is refused")
+		require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a second completion is rejected")
 
 		n, err = b.Complete(t.Context(), leases(claimed)[1:], keep)
 		require.NoError(t, err)
@@ -220,6 +229,7 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		d := fmt.Sprint("d", keep)
 		e := fmt.Sprint("e", keep)
 		b.add(t, envelope(c), envelope(d))
+
 		before := b.claim(t, 10)
 		_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: before[0].Lease}})
 		require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 
 func publisherStagesIntoTheMessagesOwnUnitOfWork(t *testing.T, b *outboxBench) {
 	publisher := b.Publisher(outboxstore.PublisherConfig{Describe: func(e *outboxstore.Envelope) { e.Source = "sales" }})
+
 	require.NoError(t, b.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		var messages []*message.Message
 		for _, id := range []string{"b", "a"} {
@@ -24,13 +25,17 @@ func publisherStagesIntoTheMessagesOwnUnitOfWork(t *testing.T, b *outboxBench) {
 		}
 		return publisher.Publish("topic", messages...)
 	}))
-
 	require.NoError(t, publisher.Close())
+
 	claimed := b.claim(t, 10)
 	require.Equal(t, []string{"b", "a"}, ids(claimed))
 
 	e := claimed[0].Envelope
-	assert.Equal(t, []string{"topic", "key", "tenant", "key of b", "sales"}, []string{e.Topic, e.OrderingKey, e.Tenant, e.IdempotencyKey, e.Source})
+	assert.Equal(t, "topic", e.Topic)
+	assert.Equal(t, "key", e.OrderingKey)
+	assert.Equal(t, "tenant", e.Tenant)
+	assert.Equal(t, "key of b", e.IdempotencyKey)
+	assert.Equal(t, "sales", e.Source)
 }
 
 func publisherRefusesAnotherPayloadUnderTheSameID(t *testing.T, b *outboxBench) {
@@ -38,6 +43,7 @@ func publisherRefusesAnotherPayloadUnderTheSameID(t *testing.T, b *outboxBench) 
 		require.NoError(t, b.Stage(ctx, "t", message.NewMessage("a", []byte("one"))))
 		require.NoError(t, b.Stage(ctx, "t", message.NewMessage("a", []byte("one"))), "a repeat is no error")
 		require.NoError(t, b.Stage(ctx, "u", message.NewMessage("a", []byte("two"))), "nor is another topic")
+
 		err := b.Stage(ctx, "t", message.NewMessage("a", []byte("two")))
 		require.ErrorIs(t, err, outboxstore.ErrConflict)
 		return nil
@@ -52,6 +58,7 @@ func publisherWritesNothingWhenOneMessageHasNoUnitOfWork(t *testing.T, b *outbox
 		require.ErrorIs(t, err, uow.ErrNoTransaction)
 		return nil
 	}))
+
 	assert.Empty(t, b.claim(t, 10))
 }
 
@@ -61,8 +68,8 @@ func commitWakes(t *testing.T, b *outboxBench) {
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
-
 	assert.Empty(t, b.Wake(), "nothing was committed")
+
 	b.add(t, envelope("a"))
 	assert.Len(t, b.Wake(), 1)
 
@@ -73,6 +80,7 @@ func commitWakes(t *testing.T, b *outboxBench) {
 
 func checkNamesTheRemedy(t *testing.T, b *outboxBench) {
 	require.NoError(t, b.Check(t.Context()))
+
 	b.doTable(t, "ALTER TABLE %s RENAME TO storetest_hidden")
 	require.ErrorContains(t, b.Check(t.Context()), "run the migrations", "the version alone is no proof")
 

@@ -28,90 +28,108 @@ func (b *outboxBench) list(t testing.TB, filter outboxstore.Filter) []outboxstor
 }
 
 func listByEveryField(t *testing.T, b *outboxBench) {
-	other := keyed("other", "k")
-	other.Topic = "audit"
-	other.Tenant = "acme"
-	other.IdempotencyKey = "ik"
 	b.add(t, envelope("published"), keyed("published in order", "k"))
-	_, err := b.Complete(t.Context(), leases(b.claim(t, 2)), true)
+	_, err := b.Complete(t.Context(), leases(b.claim(t, 2)), retainRows)
 	require.NoError(t, err)
 
 	b.add(t, envelope("refused"), keyed("refused in order", "l"))
 	b.kill(t, "refused", "refused in order")
+
 	b.add(t, envelope("held"), keyed("held in order", "m"))
 	b.claim(t, 2)
+
+	other := keyed("other", "k")
+	other.Topic = "audit"
+	other.Tenant = "acme"
+	other.IdempotencyKey = "ik"
 	later := envelope("later")
 	later.DueAt = time.Now().Add(time.Hour)
 	b.add(t, other, later)
 
-	for _, c := range []struct {
-		filter outboxstore.Filter
-		want   []string
-	}{
-		{outboxstore.Filter{}, []string{"published", "published in order", "refused", "refused in order", "held", "held in order", "other", "later"}},
-		{outboxstore.Filter{State: outboxstore.Pending}, []string{"other", "later"}},
-		{outboxstore.Filter{State: outboxstore.Leased}, []string{"held", "held in order"}},
-		{outboxstore.Filter{State: outboxstore.Forwarded}, []string{"published", "published in order"}},
-		{outboxstore.Filter{State: outboxstore.Dead}, []string{"refused", "refused in order"}},
-		{outboxstore.Filter{State: outboxstore.Dead, Limit: 1}, []string{"refused"}},
-		{outboxstore.Filter{Topic: "audit"}, []string{"other"}},
-		{outboxstore.Filter{Tenant: "acme", State: outboxstore.Pending}, []string{"other"}},
-		{outboxstore.Filter{OrderingKey: "k"}, []string{"published in order", "other"}},
-		{outboxstore.Filter{Error: "no to refused in"}, []string{"refused in order"}},
-		{outboxstore.Filter{Error: "%"}, []string{}},
-		{outboxstore.Filter{Age: time.Hour}, []string{}},
-	} {
-		assert.Equal(t, c.want, rowIDs(b.list(t, c.filter)), "%+v", c.filter)
-	}
-
-	testutil.EventuallyEqual(t, "every due row to match the Age filter", 7, func() int {
-		return len(b.list(t, outboxstore.Filter{Age: time.Millisecond}))
-	}, patiently)
-
-	// Pagination returns the same rows.
-	var paged []string
-	for filter := (outboxstore.Filter{Limit: 3}); ; {
-		rows := b.list(t, filter)
-		paged = append(paged, rowIDs(rows)...)
-		if len(rows) < filter.Limit {
-			break
+	t.Run("filters", func(t *testing.T) {
+		for _, c := range []struct {
+			filter outboxstore.Filter
+			want   []string
+		}{
+			{filter: outboxstore.Filter{}, want: []string{"published", "published in order", "refused", "refused in order", "held", "held in order", "other", "later"}},
+			{filter: outboxstore.Filter{State: outboxstore.Pending}, want: []string{"other", "later"}},
+			{filter: outboxstore.Filter{State: outboxstore.Leased}, want: []string{"held", "held in order"}},
+			{filter: outboxstore.Filter{State: outboxstore.Forwarded}, want: []string{"published", "published in order"}},
+			{filter: outboxstore.Filter{State: outboxstore.Dead}, want: []string{"refused", "refused in order"}},
+			{filter: outboxstore.Filter{State: outboxstore.Dead, Limit: 1}, want: []string{"refused"}},
+			{filter: outboxstore.Filter{Topic: "audit"}, want: []string{"other"}},
+			{filter: outboxstore.Filter{Tenant: "acme", State: outboxstore.Pending}, want: []string{"other"}},
+			{filter: outboxstore.Filter{OrderingKey: "k"}, want: []string{"published in order", "other"}},
+			{filter: outboxstore.Filter{Error: "no to refused in"}, want: []string{"refused in order"}},
+			{filter: outboxstore.Filter{Error: "%"}, want: []string{}},
+			{filter: outboxstore.Filter{Age: time.Hour}, want: []string{}},
+		} {
+			assert.Equal(t, c.want, rowIDs(b.list(t, c.filter)), "%+v", c.filter)
 		}
-		filter.After = rows[len(rows)-1].Seq
-	}
 
-	assert.Equal(t, rowIDs(b.list(t, outboxstore.Filter{})), paged)
+		testutil.EventuallyEqual(t, "every due row to match the Age filter", 7, func() int {
+			return len(b.list(t, outboxstore.Filter{Age: time.Millisecond}))
+		}, patiently)
+	})
 
-	dead := b.list(t, outboxstore.Filter{State: outboxstore.Dead})[1]
-	assert.Equal(t, []any{outboxstore.Dead, 1, 1, "no to refused in order", "l", ""}, []any{dead.State, dead.Attempt, dead.Rejections, dead.LastError, dead.Envelope.OrderingKey, dead.Owner})
-	assert.WithinDuration(t, time.Now(), dead.FinishedAt, time.Minute)
-	assert.Empty(t, dead.Envelope.Message.Payload, "a list has no payloads")
+	t.Run("pagination returns the same rows", func(t *testing.T) {
+		var paged []string
+		for filter := (outboxstore.Filter{Limit: 3}); ; {
+			rows := b.list(t, filter)
+			paged = append(paged, rowIDs(rows)...)
+			if len(rows) < filter.Limit {
+				break
+			}
+			filter.After = rows[len(rows)-1].Seq
+		}
 
-	held := b.list(t, outboxstore.Filter{State: outboxstore.Leased})[0]
-	assert.Equal(t, "test", held.Owner)
-	assert.WithinDuration(t, time.Now().Add(time.Minute), held.LeaseUntil, 30*time.Second)
+		assert.Equal(t, rowIDs(b.list(t, outboxstore.Filter{})), paged)
+	})
 
-	full, err := b.Read(t.Context(), dead.Seq)
-	require.NoError(t, err)
-	assert.Equal(t, "payload of refused in order", string(full.Envelope.Message.Payload))
+	t.Run("fields of a row", func(t *testing.T) {
+		dead := b.list(t, outboxstore.Filter{State: outboxstore.Dead})[1]
+		assert.Equal(t, outboxstore.Dead, dead.State)
+		assert.Equal(t, 1, dead.Attempt)
+		assert.Equal(t, 1, dead.Rejections)
+		assert.Equal(t, "no to refused in order", dead.LastError)
+		assert.Equal(t, "l", dead.Envelope.OrderingKey)
+		assert.Empty(t, dead.Owner)
+		assert.WithinDuration(t, time.Now(), dead.FinishedAt, time.Minute)
+		assert.Empty(t, dead.Envelope.Message.Payload, "a list has no payloads")
 
-	_, err = b.Read(t.Context(), 1<<40)
-	require.ErrorIs(t, err, outboxstore.ErrNoRow)
+		held := b.list(t, outboxstore.Filter{State: outboxstore.Leased})[0]
+		assert.Equal(t, "test", held.Owner)
+		assert.WithinDuration(t, time.Now().Add(time.Minute), held.LeaseUntil, 30*time.Second)
 
-	_, err = b.Read(t.Context(), 0)
-	require.ErrorIs(t, err, outboxstore.ErrNoRow)
+		full, err := b.Read(t.Context(), dead.Seq)
+		require.NoError(t, err)
+		assert.Equal(t, "payload of refused in order", string(full.Envelope.Message.Payload))
+	})
 
-	_, err = b.List(t.Context(), outboxstore.Filter{State: "lost", Topic: "\x00", Tenant: "\xff", Age: -1, Limit: outboxstore.MaxPage + 1})
-	for _, field := range []string{"State", "Topic", "Tenant", "Age", "Limit"} {
-		assert.ErrorContains(t, err, "Filter."+field)
-	}
+	t.Run("unknown row", func(t *testing.T) {
+		_, err := b.Read(t.Context(), unknownSeq)
+		require.ErrorIs(t, err, outboxstore.ErrNoRow)
+
+		_, err = b.Read(t.Context(), 0)
+		require.ErrorIs(t, err, outboxstore.ErrNoRow)
+	})
+
+	t.Run("invalid filter", func(t *testing.T) {
+		_, err := b.List(t.Context(), outboxstore.Filter{State: "lost", Topic: "\x00", Tenant: "\xff", Age: -1, Limit: outboxstore.MaxPage + 1})
+		for _, field := range []string{"State", "Topic", "Tenant", "Age", "Limit"} {
+			assert.ErrorContains(t, err, "Filter."+field)
+		}
+	})
 }
 
 func requeueAndDiscardTouchDeadRowsOnly(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("published"))
-	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), true)
+	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), retainRows)
 	require.NoError(t, err)
+
 	b.add(t, envelope("dead 1"), envelope("dead 2"), envelope("dead 3"))
 	b.kill(t, "dead 1", "dead 2", "dead 3")
+
 	b.add(t, envelope("held"))
 	held := b.claim(t, 1)
 	b.add(t, envelope("waits"))
@@ -121,52 +139,66 @@ func requeueAndDiscardTouchDeadRowsOnly(t *testing.T, b *outboxBench) {
 		seqs[row.Envelope.Message.UUID] = row.Seq
 	}
 
-	all := []int64{seqs["published"], seqs["dead 1"], seqs["held"], seqs["waits"], seqs["dead 1"], 1 << 40}
-	changed, err := b.Requeue(t.Context(), all...)
-	require.NoError(t, err)
-	assert.Equal(t, outboxstore.Changed{Asked: 5, Changed: 1}, changed)
-	assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1, Dead: 2}, b.stats(t))
+	all := []int64{seqs["published"], seqs["dead 1"], seqs["held"], seqs["waits"], seqs["dead 1"], unknownSeq}
 
-	row := b.list(t, outboxstore.Filter{State: outboxstore.Pending, Error: "dead 1"})
-	require.Len(t, row, 1)
-	assert.Equal(t, []any{0, 0, "no to dead 1", time.Time{}}, []any{row[0].Attempt, row[0].Rejections, row[0].LastError, row[0].FinishedAt})
+	t.Run("requeue", func(t *testing.T) {
+		changed, err := b.Requeue(t.Context(), all...)
+		require.NoError(t, err)
+		assert.Equal(t, outboxstore.Changed{Asked: 5, Changed: 1}, changed)
+		assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1, Dead: 2}, b.stats(t))
 
-	_, err = b.Read(t.Context(), seqs["dead 1"])
-	require.ErrorIs(t, err, outboxstore.ErrNoRow, "it has a new number")
+		row := b.list(t, outboxstore.Filter{State: outboxstore.Pending, Error: "dead 1"})
+		require.Len(t, row, 1)
+		assert.Zero(t, row[0].Attempt)
+		assert.Zero(t, row[0].Rejections)
+		assert.Equal(t, "no to dead 1", row[0].LastError)
+		assert.Zero(t, row[0].FinishedAt)
 
-	n, err := b.Complete(t.Context(), leases(held), true)
-	require.NoError(t, err)
-	assert.Equal(t, 1, n, "a lease is left alone")
+		_, err = b.Read(t.Context(), seqs["dead 1"])
+		require.ErrorIs(t, err, outboxstore.ErrNoRow, "it has a new number")
 
-	changed, err = b.Discard(t.Context(), append(all, seqs["dead 2"])...)
-	require.NoError(t, err)
-	assert.Equal(t, outboxstore.Changed{Asked: 6, Changed: 1}, changed)
-	assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("dead 2"))[0].Outcome, "it is forgotten")
-	assert.Equal(t, outboxstore.AlreadyEnqueued, b.add(t, envelope("dead 1"))[0].Outcome)
+		n, err := b.Complete(t.Context(), leases(held), retainRows)
+		require.NoError(t, err)
+		assert.Equal(t, 1, n, "a lease is left alone")
+	})
 
-	changed, err = b.DiscardAll(t.Context(), outboxstore.Filter{Error: "no to dead 3", Limit: 1})
-	require.NoError(t, err)
-	assert.Equal(t, outboxstore.Changed{Asked: 1, Changed: 1}, changed)
+	t.Run("discard", func(t *testing.T) {
+		changed, err := b.Discard(t.Context(), append(all, seqs["dead 2"])...)
+		require.NoError(t, err)
+		assert.Equal(t, outboxstore.Changed{Asked: 6, Changed: 1}, changed)
+		assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("dead 2"))[0].Outcome, "it is forgotten")
+		assert.Equal(t, outboxstore.AlreadyEnqueued, b.add(t, envelope("dead 1"))[0].Outcome)
 
-	for _, state := range []outboxstore.State{outboxstore.Pending, outboxstore.Forwarded, "none"} {
-		_, err = b.RequeueAll(t.Context(), outboxstore.Filter{State: state})
-		assert.ErrorContains(t, err, "only dead rows", state)
-	}
+		changed, err = b.DiscardAll(t.Context(), outboxstore.Filter{Error: "no to dead 3", Limit: 1})
+		require.NoError(t, err)
+		assert.Equal(t, outboxstore.Changed{Asked: 1, Changed: 1}, changed)
+	})
 
-	changed, err = b.Requeue(t.Context())
-	require.NoError(t, err)
-	assert.Zero(t, changed)
+	t.Run("a filter for another state is rejected", func(t *testing.T) {
+		for _, state := range []outboxstore.State{outboxstore.Pending, outboxstore.Forwarded, "none"} {
+			_, err := b.RequeueAll(t.Context(), outboxstore.Filter{State: state})
+			assert.ErrorContains(t, err, "only dead rows", state)
+		}
+	})
+
+	t.Run("no sequence numbers", func(t *testing.T) {
+		changed, err := b.Requeue(t.Context())
+		require.NoError(t, err)
+		assert.Zero(t, changed)
+	})
 }
 
 func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("1", "k"), keyed("2", "k"), keyed("3", "k"), envelope("free"))
 	b.kill(t, "1")
 	b.kill(t, "2")
+
 	changed, err := b.RequeueAll(t.Context(), outboxstore.Filter{OrderingKey: "k"})
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
 
 	b.add(t, keyed("4", "k"))
+
 	var order []string
 	testutil.EventuallyEqual(t, "the claims of all rows of the key", 4, func() int {
 		for _, c := range b.claim(t, 10) {
@@ -192,8 +224,8 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	for i := range n {
 		batch = append(batch, keyed(fmt.Sprint(i), fmt.Sprint(i%3)))
 	}
-
 	b.add(t, batch...)
+
 	refusing := &broker{fail: failing(outboxstore.Rejected(errBroker), "0", "1", "17")}
 	f := forwarder(t, b, refusing, outboxstore.ForwarderConfig{MaxRejections: 1})
 	testutil.EventuallyNoError(t, "the other messages to be published", func() error {
@@ -207,6 +239,7 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 		assert.Equal(t, errBroker.Error(), row.LastError)
 	}
 
+	// Discard the signal of the earlier append, which would also wake the next forwarder.
 	select {
 	case <-b.Wake():
 	default:
@@ -214,6 +247,7 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 
 	p := &broker{}
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
+
 	changed, err := b.RequeueAll(t.Context(), outboxstore.Filter{Topic: "orders"})
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 3, Changed: 3}, changed)

@@ -59,6 +59,7 @@ func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 	}
 
 	testutil.EventuallyEqual(t, "every message to be published", n, p.count, patiently)
+
 	require.NoError(t, stop())
 	assert.Equal(t, n, p.attempts())
 	assert.Equal(t, outboxstore.Stats{}, b.stats(t))
@@ -67,6 +68,7 @@ func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 func commitWakesTheForwarderAtOnce(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
+
 	for i := range 5 {
 		b.add(t, envelope(fmt.Sprint("free", i)), keyed(fmt.Sprint("keyed", i), "k"))
 		testutil.EventuallyEqual(t, "the messages to be published without a poll", 2*(i+1), p.count, patiently)
@@ -76,6 +78,7 @@ func commitWakesTheForwarderAtOnce(t *testing.T, b *outboxBench) {
 func otherProcessesPoll(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	start(t, forwarder(t, b.second, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
+
 	b.add(t, envelope("a"))
 	testutil.EventuallyEqual(t, "a poll to find the message", 1, p.count, patiently)
 }
@@ -94,7 +97,8 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 	var mu sync.Mutex
 	busy := map[string]bool{}
 	next := map[string]int{}
-	fault := ""
+	violation := ""
+
 	fail := func(_ string, msg *message.Message) error {
 		var key string
 		var n int
@@ -106,16 +110,16 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 
 		mu.Lock()
 		if busy[key] {
-			fault = "two rows of a key at a time: " + msg.UUID
+			violation = "two rows of a key at a time: " + msg.UUID
 		}
 
 		busy[key] = true
 		if n != next[key] {
-			fault = fmt.Sprintf("%s came while %d was next", msg.UUID, next[key])
+			violation = fmt.Sprintf("%s came while %d was next", msg.UUID, next[key])
 		}
 		mu.Unlock()
-
 		time.Sleep(time.Duration(rand.IntN(500)) * time.Microsecond)
+
 		mu.Lock()
 		defer mu.Unlock()
 
@@ -135,6 +139,7 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 	}
 
 	p := &broker{fail: fail}
+
 	for i := range 3 {
 		store := []OutboxStore{b.OutboxStore, b.second}[i%2]
 		start(t, forwarder(t, store, p, outboxstore.ForwarderConfig{
@@ -152,10 +157,11 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 
 	testutil.Eventually(t, "every message to be published", func() bool { return p.count() >= keys*perKey },
 		testutil.Within(3*patience), testutil.Showing(p.describe))
+
 	mu.Lock()
 	defer mu.Unlock()
 
-	assert.Empty(t, fault)
+	assert.Empty(t, violation)
 	assert.Equal(t, keys*perKey, p.count())
 }
 
@@ -164,8 +170,8 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 	for i := range 50 {
 		batch = append(batch, envelope(fmt.Sprint(i)))
 	}
-
 	b.add(t, batch...)
+
 	begun := make(chan struct{}, 100)
 	release := make(chan struct{})
 	p := &broker{fail: func(string, *message.Message) error { begun <- struct{}{}; <-release; return nil }}
@@ -177,6 +183,7 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 
 	stopped := ask(stop)
 	b.awaitStats(t, "the release of the waiting rows", outboxstore.Stats{Pending: 47, Leased: 3})
+
 	close(release)
 	require.NoError(t, testutil.Receive(t, "the forwarder to stop", stopped, patiently))
 	assert.Equal(t, 3, p.count(), "what had begun was finished, nothing else was begun")
@@ -202,6 +209,7 @@ func publisherThatDoesNotReturnCannotHoldRun(t *testing.T, b *outboxBench) {
 
 	// Wait for this before stopping, because Run waits only a limited time for the database.
 	b.awaitStats(t, "the completion of the other row", outboxstore.Stats{Leased: 1})
+
 	require.NoError(t, stop())
 	assert.True(t, log.Has("error", "does not return"))
 	assert.Equal(t, outboxstore.Stats{Leased: 1}, b.stats(t), "its lease is left to expire")
@@ -220,6 +228,7 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 		b.add(t, envelope(id))
 		stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond}))
 		testutil.Receive(t, "the start of the publish", begun, patiently)
+
 		began := time.Now()
 		err := stop()
 
@@ -248,9 +257,10 @@ func panicGoesOnInTheCallersGoroutine(t *testing.T, b *outboxBench) {
 
 	log := testlog.New()
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 1, Logger: log})
+
 	require.PanicsWithValue(t, "boom", func() { _ = f.Run(context.Background()) })
 	assert.Equal(t, outboxstore.Stats{Pending: 1, Leased: 1}, b.stats(t))
-	assert.True(t, log.Has("error", "panicked", "boom", "outbox_run.go"), "with the stack of the fault")
+	assert.True(t, log.Has("error", "panicked", "boom", "outbox_run.go"), "the entry has the stack of the panic")
 	assert.Equal(t, []string{"b"}, ids(b.claim(t, 10)))
 }
 
@@ -262,13 +272,17 @@ func leaseIsRenewedWhilePublishingAndNoLonger(t *testing.T, b *outboxBench) {
 	}
 }
 
+// renewedWhilePublishing blocks the publish of one row, and checks that its lease is renewed until PublishTimeout and
+// then expires. It returns false if the lease was lost early.
 func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) bool {
 	b.claim(t, 10) // claim the rows that the previous round released
 	key := lease.String()
 	slow := b.add(t, keyed("slow "+key, key), keyed("behind "+key, key))[0].Seq
+
 	release := make(chan struct{})
 	p := &broker{fail: func(string, *message.Message) error { <-release; return nil }}
 	source := &renewals{Source: b, of: slow}
+
 	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{
 		Lease: lease, PublishTimeout: 2 * lease, DrainTimeout: 50 * time.Millisecond,
 	}))
@@ -333,10 +347,12 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 
 	log := testlog.New()
 	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{MaxPause: 50 * time.Millisecond, Poll: 10 * time.Millisecond, Logger: log}))
+
 	b.add(t, envelope("first"))
 	testutil.Eventually(t, "the log entries about the outage", func() bool {
 		return log.Has("error", "could not be written", "gone") && log.Has("error", "could not be claimed")
 	}, patiently, testutil.Showing(log.String))
+
 	source.down.Store(false)
 	b.add(t, envelope("second"))
 
@@ -354,10 +370,11 @@ func runMayBeStoppedBeforeItStartsAndStartedAgain(t *testing.T, b *outboxBench) 
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.NoError(t, f.Run(ended))
+
 	stop := start(t, f)
 	b.add(t, envelope("a"))
-
 	testutil.EventuallyEqual(t, "the message to be published", 1, p.count, patiently)
+
 	require.ErrorIs(t, f.Run(ended), outboxstore.ErrRunning)
 
 	require.NoError(t, stop())
@@ -365,11 +382,13 @@ func runMayBeStoppedBeforeItStartsAndStartedAgain(t *testing.T, b *outboxBench) 
 }
 
 func outageEndsByItself(t *testing.T, b *outboxBench) {
+	const unavailable = "event=outbox_broker_unavailable"
+
 	for name, failure := range map[string]error{"typed": outboxstore.Unavailable(errBroker), "unclassified": errBroker} {
 		t.Run(name, func(t *testing.T) {
-			var up, ends atomic.Bool
+			var isUp, mayRecover atomic.Bool
 			p := &broker{fail: func(string, *message.Message) error {
-				if up.Load() {
+				if isUp.Load() {
 					return nil
 				}
 				return failure
@@ -383,9 +402,9 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			pauses := 0
 			source := &claiming{Source: b, before: func() {
 				before := pauses
-				pauses = log.Count("error", "event=outbox_broker_unavailable")
-				if pauses > before && ends.Load() {
-					up.Store(true)
+				pauses = log.Count("error", unavailable)
+				if pauses > before && mayRecover.Load() {
+					isUp.Store(true)
 				}
 			}}
 
@@ -396,15 +415,15 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			for i := range 200 {
 				batch = append(batch, envelope(fmt.Sprint(name, i)))
 			}
-
 			b.add(t, batch...)
+
 			testutil.Eventually(t, "three backoffs", func() bool {
-				return log.Has("error", "event=outbox_broker_unavailable", "times=3") || log.Count("error", "event=outbox_broker_unavailable") >= 3
+				return log.Has("error", unavailable, "times=3") || log.Count("error", unavailable) >= 3
 			}, patiently, testutil.Showing(log.String))
-			assert.Less(t, p.attempts(), 50*log.Count("error", "event=outbox_broker_unavailable"), "probes are few")
+			assert.Less(t, p.attempts(), 50*log.Count("error", unavailable), "the forwarder sends only a few probes")
 			assert.Zero(t, b.stats(t).Dead)
 
-			ends.Store(true)
+			mayRecover.Store(true)
 			testutil.EventuallyEqual(t, "every message to be published", 200, p.count, patiently)
 			b.awaitStats(t, "the completion of every row", outboxstore.Stats{})
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -17,12 +18,15 @@ import (
 
 var errBroker = errors.New("broker says no")
 
+// forwarder creates a forwarder. Its retry delay is one millisecond, unless cfg sets one.
 func forwarder(t testing.TB, source outboxstore.Source, publisher message.Publisher, cfg outboxstore.ForwarderConfig) *outboxstore.Forwarder {
 	t.Helper()
+
 	if cfg.MinRetry == 0 {
 		cfg.MinRetry = time.Millisecond
 		cfg.MaxRetry = time.Millisecond
 	}
+
 	f, err := outboxstore.NewForwarder(source, publisher, cfg)
 	require.NoError(t, err)
 	return f
@@ -55,10 +59,8 @@ func awaitBrokerError(t *testing.T, f *outboxstore.Forwarder) {
 // failing returns a function for broker.fail that returns err for the given message IDs.
 func failing(err error, ids ...string) func(string, *message.Message) error {
 	return func(_ string, msg *message.Message) error {
-		for _, id := range ids {
-			if msg.UUID == id {
-				return err
-			}
+		if slices.Contains(ids, msg.UUID) {
+			return err
 		}
 		return nil
 	}
@@ -68,6 +70,7 @@ func runOncePublishesOneBatchInOrder(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("c"), keyed("k1", "k"), envelope("a"), keyed("k2", "k"), envelope("b"))
 	p := &broker{}
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{Batch: 4})
+
 	n, err := f.RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, 4, n)
@@ -86,22 +89,26 @@ func runOncePublishesOneBatchInOrder(t *testing.T, b *outboxBench) {
 
 func retentionZeroDeletesAtCompletion(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
+
 	_, err := forwarder(t, b, &broker{}, outboxstore.ForwarderConfig{DeleteForwarded: true}).RunOnce(t.Context())
 	require.NoError(t, err)
+
 	assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("a"))[0].Outcome)
 }
 
 func messageArrivesAsItWasSent(t *testing.T, b *outboxBench) {
 	plain := envelope("plain")
 	plain.Message.Metadata = message.Metadata{"traceparent": "00-x", "empty": ""}
+	b.add(t, plain)
+
 	rich := envelope("rich")
 	rich.ContentType = "text/html"
 	rich.Source = "billing"
 	rich.OccurredAt = time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
 	rich.Message.Metadata = message.Metadata{outboxstore.MetadataSource: "the user's own"}
-	b.add(t, plain)
 	rich.DueAt = time.Now()
 	b.add(t, rich)
+
 	p := &broker{}
 	time.Sleep(5 * time.Millisecond) // make sure that rich is due by the database clock too
 
@@ -134,7 +141,7 @@ func cancellationStopsBeforeTheNextMessage(t *testing.T, b *outboxBench) {
 	assert.Equal(t, 2, n)
 
 	claimed := b.claim(t, 10)
-	assert.Equal(t, []string{"c"}, ids(claimed), "a and b are recorded, c is given back at once")
+	assert.Equal(t, []string{"c"}, ids(claimed), "a and b are completed, and c is released immediately")
 	assert.Zero(t, claimed[0].Rejections)
 }
 
@@ -142,6 +149,7 @@ func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("bad", "k"), keyed("behind", "k"), envelope("other"), keyed("other key", "l"))
 	p := &broker{fail: failing(outboxstore.Rejected(errBroker), "bad")}
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: 100 * time.Millisecond, MaxRetry: 100 * time.Millisecond})
+
 	n, err := f.RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, 2, n)
@@ -170,8 +178,10 @@ func outageBesideASuccessSpendsNothing(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("good"), envelope("late"))
 	p := &broker{fail: failing(outboxstore.Unavailable(errBroker), "late")}
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1})
+
 	_, err := f.RunOnce(t.Context())
 	require.ErrorIs(t, err, outboxstore.ErrUnavailable)
+
 	assert.Equal(t, []string{"good"}, p.ids())
 	assert.Equal(t, outboxstore.Stats{Pending: 1}, b.stats(t))
 }
@@ -179,13 +189,15 @@ func outageBesideASuccessSpendsNothing(t *testing.T, b *outboxBench) {
 func unclassifiedFailureIsARejectionOnlyBesideASuccess(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("poison", "k"), keyed("behind", "k"))
 	p := &broker{fail: failing(errBroker, "poison")}
-
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1, MaxPause: time.Millisecond})
+
 	for range 5 { // while no other message succeeds, it is retried and never becomes dead
 		awaitBrokerError(t, f)
 	}
 
 	assert.Equal(t, outboxstore.Stats{Pending: 2}, b.stats(t))
+
+	// The poison message is rejected once another message succeeds in the same batch.
 	i := 0
 	testutil.Eventually(t, "the message behind the poison message to be published", func() bool {
 		i++
@@ -202,6 +214,7 @@ func undecodableRowDiesAlone(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"), keyed("bad", "k"), keyed("behind", "k"), envelope("z"))
 	b.doTable(t, "UPDATE %s SET metadata = 'no JSON' WHERE message_id = 'bad'")
 	p := &broker{}
+
 	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, 3, n)
@@ -220,6 +233,7 @@ func panicGoesOnAfterTheOthersAreWrittenBack(t *testing.T, b *outboxBench) {
 	}}
 
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{})
+
 	require.PanicsWithValue(t, "boom", func() { _, _ = f.RunOnce(t.Context()) })
 	assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1}, b.stats(t))
 	assert.Equal(t, []string{"rest"}, ids(b.claim(t, 10)), "the key is closed until the lease expires")
@@ -263,10 +277,10 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 		late := fmt.Sprint("late ", lease)
 		b.add(t, envelope(slow), envelope(late))
 
-		stood := false
+		stalled := false
 		p := &broker{fail: func(_ string, msg *message.Message) error {
 			if msg.UUID == slow {
-				stood = true
+				stalled = true
 				time.Sleep(lease + 200*time.Millisecond) // simulate a stall that outlasts the lease
 				claimed, err := b.second.Claim(context.Background(), request(10))
 				assert.NoError(t, err)
@@ -276,7 +290,7 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 		}}
 
 		_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
-		if stood {
+		if stalled {
 			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 			assert.Equal(t, []string{slow}, p.ids())
 			return
@@ -300,8 +314,8 @@ func outageSpendsNothing(t *testing.T, b *outboxBench) {
 		for i := range 40 {
 			batch = append(batch, envelope(fmt.Sprint(name, i)))
 		}
-
 		b.add(t, batch...)
+
 		down := &broker{fail: func(string, *message.Message) error { return failure }}
 
 		f := forwarder(t, b, down, outboxstore.ForwarderConfig{MaxPause: time.Millisecond})

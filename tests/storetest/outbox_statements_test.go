@@ -31,8 +31,8 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				Topic: hostile, Message: message.NewMessage(hostile, payload), Tenant: hostile, IdempotencyKey: hostile, OrderingKey: hostile,
 				ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
 			}
-
 			rich.Message.Metadata.Set(hostile, hostile)
+
 			batch := []outboxstore.Envelope{rich, rich} // duplicates exercise the "find" statement
 			for i := range 1001 {                       // too many for one statement, which exercises "reserve"
 				batch = append(batch, outboxstore.Envelope{Topic: "t", Message: message.NewMessage(fmt.Sprint(i), nil)})
@@ -57,7 +57,8 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				return claimed
 			}
 
-			selected, err := s.Claim(storage.WithOptions(ctx, storage.Options{Filter: storage.OnlyTopics(hostile)}), outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute})
+			filtered := storage.WithOptions(ctx, storage.Options{Filter: storage.OnlyTopics(hostile)})
+			selected, err := s.Claim(filtered, outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute})
 			if strings.HasSuffix(d.name, "first release") {
 				require.ErrorContains(t, err, "custom SQL dialect")
 			} else {
@@ -70,18 +71,18 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			first := claim(4)
 			require.Equal(t, rich, withoutContext(first[0].Envelope, rich))
 
-			ok := func(n int, err error) {
+			requireOneChanged := func(n int, err error) {
 				t.Helper()
 				require.NoError(t, err)
 				require.Equal(t, 1, n)
 			}
 
 			lease := func(i int) []outboxstore.Lease { return []outboxstore.Lease{first[i].Lease} }
-			ok(s.Renew(ctx, lease(0), time.Hour))
-			ok(s.Reject(ctx, []outboxstore.Rejection{{Lease: first[0].Lease, Error: hostile, Allowed: 1}}))
-			ok(s.Complete(ctx, lease(1), true))
-			ok(s.Complete(ctx, lease(2), false))
-			ok(s.Release(ctx, []outboxstore.Release{{Lease: first[3].Lease, Delay: time.Hour}}))
+			requireOneChanged(s.Renew(ctx, lease(0), time.Hour))
+			requireOneChanged(s.Reject(ctx, []outboxstore.Rejection{{Lease: first[0].Lease, Error: hostile, Allowed: 1}}))
+			requireOneChanged(s.Complete(ctx, lease(1), retainRows))
+			requireOneChanged(s.Complete(ctx, lease(2), deleteRows))
+			requireOneChanged(s.Release(ctx, []outboxstore.Release{{Lease: first[3].Lease, Delay: time.Hour}}))
 
 			dead, err := s.List(ctx, outboxstore.Filter{
 				State: outboxstore.Dead, Topic: hostile, Tenant: hostile, OrderingKey: hostile, Error: "it's", Age: time.Nanosecond, Limit: 10,
@@ -100,7 +101,7 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 
 			for _, c := range claim(1002 - 3) { // one is completed, one removed, one released for later
 				if c.Envelope.Topic == hostile {
-					ok(s.Reject(ctx, []outboxstore.Rejection{{Lease: c.Lease, Error: "no", Allowed: 1}}))
+					requireOneChanged(s.Reject(ctx, []outboxstore.Rejection{{Lease: c.Lease, Error: "no", Allowed: 1}}))
 				}
 			}
 

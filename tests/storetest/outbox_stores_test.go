@@ -20,16 +20,18 @@ func TestOutbox(t *testing.T) {
 			t.Parallel()
 
 			open := d.prepareSuite(t)
-			on := func(wait time.Duration) func(t testing.TB) (store, second storetest.OutboxStore) {
+			withLockWait := func(wait time.Duration) func(t testing.TB) (store, second storetest.OutboxStore) {
 				return func(t testing.TB) (store, second storetest.OutboxStore) {
 					work := open(t)
-					return outboxstore.New(work, outboxstore.LockWait(storetest.LongWait)), outboxstore.New(work, outboxstore.LockWait(wait))
+					store = outboxstore.New(work, outboxstore.LockWait(storetest.LongWait))
+					second = outboxstore.New(work, outboxstore.LockWait(wait))
+					return store, second
 				}
 			}
 
-			h := storetest.OutboxHarness{New: on(storetest.LongWait), Features: d.features}
+			h := storetest.OutboxHarness{New: withLockWait(storetest.LongWait), Features: d.features}
 			if !d.features.SingleWriter {
-				h.Impatient = on(storetest.ShortWait)
+				h.Impatient = withLockWait(storetest.ShortWait)
 			}
 
 			storetest.Outbox(t, h)

@@ -17,8 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func onTopic(topic, id, key string) outboxstore.Envelope {
-	e := keyed(id, key)
+// onTopic returns the envelope with another topic.
+func onTopic(topic string, e outboxstore.Envelope) outboxstore.Envelope {
 	e.Topic = topic
 	return e
 }
@@ -27,7 +27,8 @@ func onTopic(topic, id, key string) outboxstore.Envelope {
 func (b *outboxBench) needsFilter(t *testing.T) {
 	t.Helper()
 
-	if _, err := outboxstore.NewForwarder(b.OutboxStore, &broker{}, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")}); err != nil {
+	filtered := outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")}
+	if _, err := outboxstore.NewForwarder(b.OutboxStore, &broker{}, filtered); err != nil {
 		require.ErrorContains(t, err, "custom SQL dialect")
 		t.Skip("the dialect cannot filter by topic")
 	}
@@ -37,12 +38,12 @@ func (b *outboxBench) needsFilter(t *testing.T) {
 		return
 	}
 
-	b.add(t, onTopic("probe", "probe", ""))
+	b.add(t, onTopic("probe", envelope("probe")))
 	if len(b.claimOnly(t, storage.ExceptTopics("probe"), 1)) > 0 {
 		t.Skip("the store ignores topic filters")
 	}
 
-	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), false)
+	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), deleteRows)
 	require.NoError(t, err)
 }
 
@@ -55,9 +56,10 @@ func (b *outboxBench) claimOnly(t *testing.T, filter storage.TopicFilter, limit 
 
 func claimSelectsTopics(t *testing.T, b *outboxBench) {
 	b.needsFilter(t)
+
 	topics := []string{"orders", "Orders", "orders ", "orders.eu", "ordersXeu", "orders_eu", "ord", `%"\é`, `%"\éa`, `%"\e`}
 	for _, topic := range topics {
-		b.add(t, onTopic(topic, "unkeyed", ""), onTopic(topic, "keyed", "é "+topic))
+		b.add(t, onTopic(topic, envelope("unkeyed")), onTopic(topic, keyed("keyed", "é "+topic)))
 	}
 
 	attempts := map[string]int{}
@@ -65,12 +67,12 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 		filter storage.TopicFilter
 		want   []string
 	}{
-		{storage.OnlyTopics("orders"), []string{"orders"}},
-		{storage.OnlyTopics("orders.*", "orders_*", "ord"), []string{"orders.eu", "orders_eu", "ord"}},
-		{storage.OnlyTopics(`%"\é*`), []string{`%"\é`, `%"\éa`}},
-		{storage.ExceptTopics("ord*", `%"\é`), []string{"Orders", `%"\éa`, `%"\e`}},
-		{storage.OnlyTopics("orders*").Intersect(storage.ExceptTopics("orders", "orders.*")), []string{"orders ", "ordersXeu", "orders_eu"}},
-		{storage.OnlyTopics("none"), nil},
+		{filter: storage.OnlyTopics("orders"), want: []string{"orders"}},
+		{filter: storage.OnlyTopics("orders.*", "orders_*", "ord"), want: []string{"orders.eu", "orders_eu", "ord"}},
+		{filter: storage.OnlyTopics(`%"\é*`), want: []string{`%"\é`, `%"\éa`}},
+		{filter: storage.ExceptTopics("ord*", `%"\é`), want: []string{"Orders", `%"\éa`, `%"\e`}},
+		{filter: storage.OnlyTopics("orders*").Intersect(storage.ExceptTopics("orders", "orders.*")), want: []string{"orders ", "ordersXeu", "orders_eu"}},
+		{filter: storage.OnlyTopics("none"), want: nil},
 	} {
 		var got []string
 		var releases []outboxstore.Release
@@ -99,9 +101,14 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 
 func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 	b.needsFilter(t)
+
 	onlyA := storage.OnlyTopics("a")
 	onlyB := storage.OnlyTopics("b")
-	b.add(t, onTopic("a", "1", "k"), onTopic("b", "2", "k"), onTopic("a", "3", "k"), onTopic("a", "free", ""))
+	b.add(t,
+		onTopic("a", keyed("1", "k")),
+		onTopic("b", keyed("2", "k")),
+		onTopic("a", keyed("3", "k")),
+		onTopic("a", envelope("free")))
 	assert.Empty(t, b.claimOnly(t, onlyB, 10))
 
 	short := request(10)
@@ -109,11 +116,13 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 	first, err := b.Claim(storage.WithOptions(t.Context(), storage.Options{Filter: onlyA}), short)
 	require.NoError(t, err)
 	assert.Equal(t, []string{"1", "free"}, ids(first))
+
 	time.Sleep(10 * time.Millisecond) // the leases expire
 	assert.Empty(t, b.claimOnly(t, storage.ExceptTopics("a"), 10), "the expired leases belong to an excluded topic")
 
-	_, err = b.Complete(t.Context(), leases(first), true)
+	_, err = b.Complete(t.Context(), leases(first), retainRows)
 	require.NoError(t, err)
+
 	var second []outboxstore.Claimed
 	testutil.Eventually(t, "a claim of the key's next row", func() bool {
 		second = b.claimOnly(t, onlyB, 10)
@@ -126,19 +135,21 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 // The excluded rows are older, and have more keys than an unfiltered claim scans in one statement.
 func claimPassesExcludedRows(t *testing.T, b *outboxBench) {
 	b.needsFilter(t)
+
 	var excluded []outboxstore.Envelope
 	for i := range 1010 {
-		excluded = append(excluded, onTopic("a", fmt.Sprint("keyed ", i), fmt.Sprint("key ", i)))
+		excluded = append(excluded, onTopic("a", keyed(fmt.Sprint("keyed ", i), fmt.Sprint("key ", i))))
 	}
 
 	for i := range 10 {
-		e := onTopic("a", fmt.Sprint("unkeyed ", i), "")
+		e := onTopic("a", envelope(fmt.Sprint("unkeyed ", i)))
 		e.OccurredAt = time.Now().Add(-time.Hour)
 		excluded = append(excluded, e)
 	}
 
 	b.add(t, excluded...)
-	b.add(t, onTopic("b", "unkeyed", ""), onTopic("b", "keyed", "z"))
+	b.add(t, onTopic("b", envelope("unkeyed")), onTopic("b", keyed("keyed", "z")))
+
 	assert.Equal(t, []string{"unkeyed", "keyed"}, ids(b.claimOnly(t, storage.OnlyTopics("b"), 2)))
 	assert.Equal(t, []string{"unkeyed 0"}, ids(b.claimOnly(t, storage.OnlyTopics("a"), 1)), "each filter has its own scan position")
 }
@@ -146,6 +157,7 @@ func claimPassesExcludedRows(t *testing.T, b *outboxBench) {
 // The forwarders poll too rarely for this test, so it passes only if they are woken.
 func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	b.needsFilter(t)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -154,16 +166,22 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	all := &broker{}
 	topics := []string{"a", "b", "c"}
 	for _, own := range topics {
-		f, err := outboxstore.NewForwarder(b.OutboxStore, &broker{fail: func(topic string, msg *message.Message) error {
+		publisher := &broker{fail: func(topic string, msg *message.Message) error {
 			assert.Equal(t, own, topic)
 			return all.Publish(topic, msg)
-		}}, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(own), Poll: 24 * time.Hour})
+		}}
+
+		cfg := outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(own), Poll: 24 * time.Hour}
+		f, err := outboxstore.NewForwarder(b.OutboxStore, publisher, cfg)
 		require.NoError(t, err)
 		running.Go(func() { assert.NoError(t, f.Run(ctx)) })
 	}
 
 	for round := range 3 { // after the first round, the forwarders have finished their initial claims
-		b.add(t, onTopic("a", fmt.Sprint("a", round), ""), onTopic("b", fmt.Sprint("b", round), ""), onTopic("c", fmt.Sprint("c", round), ""))
+		b.add(t,
+			onTopic("a", envelope(fmt.Sprint("a", round))),
+			onTopic("b", envelope(fmt.Sprint("b", round))),
+			onTopic("c", envelope(fmt.Sprint("c", round))))
 		testutil.EventuallyEqual(t, "a commit to wake every forwarder", 3*(round+1), all.count, patiently)
 	}
 
@@ -171,7 +189,7 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	var batch []outboxstore.Envelope
 	for i := range 9 {
 		want = append(want, fmt.Sprint(i))
-		batch = append(batch, onTopic(topics[i%3], fmt.Sprint(i), "k"))
+		batch = append(batch, onTopic(topics[i%3], keyed(fmt.Sprint(i), "k")))
 	}
 
 	b.add(t, batch...)

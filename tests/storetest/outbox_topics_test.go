@@ -20,11 +20,13 @@ func TestC13_DialectWithoutFilter(t *testing.T) {
 	old := dialect.SQLite
 	old.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
 	store := outboxstore.New(database{driver: "sqlite", dialect: old}.prepare(t)(t))
+
 	publisher := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	defer publisher.Close()
 
 	_, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
+
 	_, err = outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")})
 	require.ErrorContains(t, err, "claim_topics")
 
@@ -34,10 +36,12 @@ func TestC13_DialectWithoutFilter(t *testing.T) {
 	require.ErrorContains(t, err, "claim_topics")
 }
 
+// claimExcept claims up to limit rows of all other topics, and returns their message IDs.
 func claimExcept(t *testing.T, store *outboxstore.Store, topic string, limit int) (ids []string) {
 	ctx := storage.WithOptions(t.Context(), storage.Options{Filter: storage.ExceptTopics(topic)})
 	claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: limit, Lease: time.Hour})
 	require.NoError(t, err)
+
 	for _, row := range claimed {
 		ids = append(ids, row.Envelope.Message.UUID)
 	}
@@ -51,6 +55,7 @@ func TestC13_RowsThatDidNotFitAreClaimedNext(t *testing.T) {
 		outboxstore.Envelope{Topic: "a", Message: message.NewMessage("keyed", nil), OrderingKey: "k", OccurredAt: time.Now().Add(-time.Hour)},
 		outboxstore.Envelope{Topic: "a", Message: message.NewMessage("unkeyed", nil), OccurredAt: time.Now().Add(-time.Minute)})
 	require.NoError(t, err)
+
 	require.Equal(t, []string{"keyed"}, claimExcept(t, store, "b", 1))
 	require.Equal(t, []string{"unkeyed"}, claimExcept(t, store, "b", 1))
 }

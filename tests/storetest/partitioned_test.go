@@ -52,21 +52,26 @@ CREATE UNIQUE INDEX ON outbox_messages (topic, tenant_id, idempotency_key) WHERE
 // A18, B7, C11: purging, replaying or discarding a row does not affect rows with the same ctid in other partitions.
 // Each case targets the even-numbered rows.
 func TestA18_B7_C11_PartitionedTables(t *testing.T) {
-	const rows, day = 600, 24 * time.Hour
+	const (
+		rows = 600
+		day  = 24 * time.Hour
+	)
+
 	tables, err := migrate.Print(dialect.Postgres)
 	require.NoError(t, err)
+
 	db, err := sqlx.Open("pgx", servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
 
 	_, err = db.Exec(tables + partitioning)
 	require.NoError(t, err)
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)
 	keep := inboxstore.Retention{Processed: day, Stored: day, Dead: day}
 	purge := func(ctx context.Context) (int64, error) { return in.Purge(ctx, keep, rows) }
-
 	changed := func(n outboxstore.Changed, err error) (int64, error) { return int64(n.Changed), err }
 
 	const meant = `n % 2 = 0`
@@ -76,36 +81,73 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 		change                 func(context.Context) (int64, error)
 		changed                string // SQL condition for changed rows; empty if they are deleted
 	}{
-		"processed": {"inbox_messages", "consumer, message_id, recorded_at", "'c' || n % 26, n, " + age, purge, ""},
-		"failures":  {"inbox_failures", "consumer, message_id, topic, attempts, last_error, last_failed_at", "'c' || n % 26, n, 't', 1, 'e', " + age, purge, ""},
-		"handled": {"inbox_stored", "consumer, message_id, topic, payload, metadata, state, finished_at",
-			"'c' || n % 26, n, 't', '', '{}', 'processed', " + age, purge, ""},
-		"dead": {"inbox_stored", "consumer, message_id, topic, payload, metadata, state, finished_at, last_error",
-			"'c' || n % 26, n, 't', '', '{}', 'dead', " + age + ", 'e'", purge, ""},
-		"replayed": {"inbox_stored", "consumer, message_id, topic, payload, metadata, state, finished_at, last_error",
-			"'c' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE 't' END, '', '{}', 'dead', now(), 'e'",
-			func(ctx context.Context) (int64, error) {
+		"processed": {
+			table:   "inbox_messages",
+			columns: "consumer, message_id, recorded_at",
+			values:  "'c' || n % 26, n, " + age,
+			change:  purge,
+		},
+		"failures": {
+			table:   "inbox_failures",
+			columns: "consumer, message_id, topic, attempts, last_error, last_failed_at",
+			values:  "'c' || n % 26, n, 't', 1, 'e', " + age,
+			change:  purge,
+		},
+		"handled": {
+			table:   "inbox_stored",
+			columns: "consumer, message_id, topic, payload, metadata, state, finished_at",
+			values:  "'c' || n % 26, n, 't', '', '{}', 'processed', " + age,
+			change:  purge,
+		},
+		"dead": {
+			table:   "inbox_stored",
+			columns: "consumer, message_id, topic, payload, metadata, state, finished_at, last_error",
+			values:  "'c' || n % 26, n, 't', '', '{}', 'dead', " + age + ", 'e'",
+			change:  purge,
+		},
+		"replayed": {
+			table:   "inbox_stored",
+			columns: "consumer, message_id, topic, payload, metadata, state, finished_at, last_error",
+			values:  "'c' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE 't' END, '', '{}', 'dead', now(), 'e'",
+			change: func(ctx context.Context) (int64, error) {
 				return changed(in.ReplayAllDead(ctx, inboxstore.DeadFilter{Topic: "meant", Limit: rows}))
-			}, "state = 'accepted'"},
-		"forwarded": {"outbox_messages", "topic, message_id, payload, metadata, due_at, state, finished_at",
-			"'t' || n % 26, n, '', '{}', now(), 'forwarded', " + age,
-			func(ctx context.Context) (int64, error) {
+			},
+			changed: "state = 'accepted'",
+		},
+		"forwarded": {
+			table:   "outbox_messages",
+			columns: "topic, message_id, payload, metadata, due_at, state, finished_at",
+			values:  "'t' || n % 26, n, '', '{}', now(), 'forwarded', " + age,
+			change: func(ctx context.Context) (int64, error) {
 				return out.Purge(ctx, outboxstore.PurgePolicy{Forwarded: day, Chunk: rows})
-			}, ""},
-		"requeued": {"outbox_messages", "topic, message_id, tenant_id, payload, metadata, due_at, state, finished_at, last_error",
-			"'t' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE '' END, '', '{}', now(), 'dead', now(), 'e'",
-			func(ctx context.Context) (int64, error) {
+			},
+		},
+		"requeued": {
+			table:   "outbox_messages",
+			columns: "topic, message_id, tenant_id, payload, metadata, due_at, state, finished_at, last_error",
+			values: "'t' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE '' END, " +
+				"'', '{}', now(), 'dead', now(), 'e'",
+			change: func(ctx context.Context) (int64, error) {
 				return changed(out.RequeueAll(ctx, outboxstore.Filter{State: outboxstore.Dead, Tenant: "meant", Limit: rows}))
-			}, "state = 'pending'"},
-		"discarded": {"outbox_messages", "topic, message_id, tenant_id, payload, metadata, due_at, state, finished_at, last_error",
-			"'t' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE '' END, '', '{}', now(), 'dead', now(), 'e'",
-			func(ctx context.Context) (int64, error) {
+			},
+			changed: "state = 'pending'",
+		},
+		"discarded": {
+			table:   "outbox_messages",
+			columns: "topic, message_id, tenant_id, payload, metadata, due_at, state, finished_at, last_error",
+			values: "'t' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE '' END, " +
+				"'', '{}', now(), 'dead', now(), 'e'",
+			change: func(ctx context.Context) (int64, error) {
 				return changed(out.DiscardAll(ctx, outboxstore.Filter{State: outboxstore.Dead, Tenant: "meant", Limit: rows}))
-			}, ""},
+			},
+		},
 		// An accepted message replaces a row whose lease has expired. The other messages are duplicates.
-		"expired": {"inbox_messages", "consumer, message_id, state, receipt, lease_until",
-			"'c', n, CASE WHEN " + meant + " THEN 'l' ELSE 'p' END::\"char\", CASE WHEN " + meant + " THEN 'r' END, now() - interval '1 hour'",
-			func(ctx context.Context) (accepted int64, err error) {
+		"expired": {
+			table:   "inbox_messages",
+			columns: "consumer, message_id, state, receipt, lease_until",
+			values: "'c', n, CASE WHEN " + meant + " THEN 'l' ELSE 'p' END::\"char\", " +
+				"CASE WHEN " + meant + " THEN 'r' END, now() - interval '1 hour'",
+			change: func(ctx context.Context) (accepted int64, err error) {
 				var all []inboxstore.Envelope
 				for n := range rows {
 					all = append(all, inboxstore.Envelope{Consumer: "c", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(n+1), nil)}})
@@ -119,26 +161,30 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 				}
 
 				return accepted, err
-			}, "state = 'a'"},
+			},
+			changed: "state = 'a'",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := db.Exec(`TRUNCATE inbox_messages, inbox_failures, inbox_stored, outbox_messages`)
 			require.NoError(t, err)
-			_, err = db.Exec(`INSERT INTO `+c.table+` (`+c.columns+`) SELECT `+c.values+` FROM generate_series(1, $1) AS n`, rows)
+			insert := `INSERT INTO ` + c.table + ` (` + c.columns + `) SELECT ` + c.values
+			_, err = db.Exec(insert+` FROM generate_series(1, $1) AS n`, rows)
 			require.NoError(t, err)
 
 			n, err := c.change(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, rows/2, n)
 
-			var wrong int
-			right := meant
+			isWrong := meant
 			if c.changed != "" {
-				right = `(` + meant + `) <> (` + c.changed + `)`
+				isWrong = `(` + meant + `) <> (` + c.changed + `)`
 			}
 
-			require.NoError(t, db.Get(&wrong, `SELECT count(*) FROM (SELECT *, message_id::int AS n FROM `+c.table+`) AS left_over WHERE `+right))
-			require.Zero(t, wrong, "rows that were taken for others")
+			var wrong int
+			remaining := `SELECT *, message_id::int AS n FROM ` + c.table
+			require.NoError(t, db.Get(&wrong, `SELECT count(*) FROM (`+remaining+`) AS left_over WHERE `+isWrong))
+			require.Zero(t, wrong, "rows that were mistaken for others")
 		})
 	}
 }
@@ -146,32 +192,62 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 // A4, A14: startup fails if a change to the table prevents the inbox from detecting duplicates.
 func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 	const byID = `ALTER TABLE inbox_messages RENAME TO old;
-		CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id)) PARTITION BY HASH (message_id);
-		CREATE TABLE part PARTITION OF inbox_messages FOR VALUES WITH (MODULUS 2, REMAINDER 0)`
-	for name, c := range map[string]struct{ change, fault string }{
-		"none":                    {"", ""},
-		"partitioned by consumer": {partitioning, ""},
-		"partitioned by tenant": {`ALTER TABLE inbox_messages RENAME TO old;
-			CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (tenant_id, consumer, message_id)) PARTITION BY LIST (tenant_id)`, ""},
-		"an index of another name": {`ALTER TABLE inbox_messages DROP CONSTRAINT inbox_messages_pkey; CREATE UNIQUE INDEX mine ON inbox_messages (message_id, consumer) INCLUDE (state)`, ""},
-		"a trigger that lets rows pass": {`CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
-			CREATE TRIGGER pass BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION pass()`, ""},
-		"an archive that inherits, and a trigger that lets rows pass": {`CREATE TABLE archive () INHERITS (inbox_messages);
-			CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
-			CREATE TRIGGER pass BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION pass()`, ""},
-		"an archive that inherits, and a trigger that has let a row pass": {`CREATE TABLE archive () INHERITS (inbox_messages);
-			CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN IF NEW.consumer = ''test'' THEN RETURN NULL; END IF; RETURN NEW; END';
-			CREATE TRIGGER skip BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION skip();
-			INSERT INTO inbox_messages (consumer, message_id, state) VALUES ('billing', 'one', 'p')`, ""},
-		"partitioned by time": {`ALTER TABLE inbox_messages RENAME TO old;
-			CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id, recorded_at)) PARTITION BY RANGE (recorded_at)`, "partition it by consumer"},
-		"partitioned by ID": {byID, ""},
+			CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id))
+				PARTITION BY HASH (message_id);
+			CREATE TABLE part PARTITION OF inbox_messages FOR VALUES WITH (MODULUS 2, REMAINDER 0)`
+
+	for name, c := range map[string]struct{ change, wantError string }{
+		"none":                    {},
+		"partitioned by consumer": {change: partitioning},
+		"partitioned by tenant": {
+			change: `ALTER TABLE inbox_messages RENAME TO old;
+				CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (tenant_id, consumer, message_id))
+					PARTITION BY LIST (tenant_id)`,
+		},
+		"an index of another name": {
+			change: `ALTER TABLE inbox_messages DROP CONSTRAINT inbox_messages_pkey;
+				CREATE UNIQUE INDEX mine ON inbox_messages (message_id, consumer) INCLUDE (state)`,
+		},
+		"a trigger that lets rows pass": {
+			change: `CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+				CREATE TRIGGER pass BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION pass()`,
+		},
+		"an archive that inherits, and a trigger that lets rows pass": {
+			change: `CREATE TABLE archive () INHERITS (inbox_messages);
+				CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+				CREATE TRIGGER pass BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION pass()`,
+		},
+		"an archive that inherits, and a trigger that has let a row pass": {
+			change: `CREATE TABLE archive () INHERITS (inbox_messages);
+				CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql
+					AS 'BEGIN IF NEW.consumer = ''test'' THEN RETURN NULL; END IF; RETURN NEW; END';
+				CREATE TRIGGER skip BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION skip();
+				INSERT INTO inbox_messages (consumer, message_id, state) VALUES ('billing', 'one', 'p')`,
+		},
+		"partitioned by time": {
+			change: `ALTER TABLE inbox_messages RENAME TO old;
+				CREATE TABLE inbox_messages
+					(LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id, recorded_at))
+					PARTITION BY RANGE (recorded_at)`,
+			wantError: "partition it by consumer",
+		},
+		"partitioned by ID": {change: byID},
 		"partitioned by ID, with keys that are unique in each partition": {
-			byID + `; CREATE UNIQUE INDEX ON part (consumer, tenant_id, idempotency_key) WHERE idempotency_key IS NOT NULL`, "cannot make idempotency keys unique"},
-		"no unique index": {`ALTER TABLE inbox_messages DROP CONSTRAINT inbox_messages_pkey`, "no unique index"},
-		"partitioned by inheritance": {`CREATE TABLE part () INHERITS (inbox_messages);
-			CREATE FUNCTION divert() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO part VALUES (NEW.*); RETURN NULL; END';
-			CREATE TRIGGER divert BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION divert()`, "use PARTITION BY"},
+			change: byID + `;
+				CREATE UNIQUE INDEX ON part (consumer, tenant_id, idempotency_key) WHERE idempotency_key IS NOT NULL`,
+			wantError: "cannot make idempotency keys unique",
+		},
+		"no unique index": {
+			change:    `ALTER TABLE inbox_messages DROP CONSTRAINT inbox_messages_pkey`,
+			wantError: "no unique index",
+		},
+		"partitioned by inheritance": {
+			change: `CREATE TABLE part () INHERITS (inbox_messages);
+				CREATE FUNCTION divert() RETURNS trigger LANGUAGE plpgsql
+					AS 'BEGIN INSERT INTO part VALUES (NEW.*); RETURN NULL; END';
+				CREATE TRIGGER divert BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION divert()`,
+			wantError: "use PARTITION BY",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tables, err := migrate.Print(dialect.Postgres)
@@ -184,13 +260,13 @@ func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 			require.NoError(t, err)
 
 			err = inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres)).Check(t.Context())
-			if c.fault == "" {
+			if c.wantError == "" {
 				require.NoError(t, err)
 				return
 			}
 
 			require.ErrorContains(t, err, "inbox_messages")
-			require.ErrorContains(t, err, c.fault)
+			require.ErrorContains(t, err, c.wantError)
 		})
 	}
 }

@@ -26,7 +26,8 @@ func TestD8_PayloadsAreUnchangedInEveryMode(t *testing.T) {
 func TestD8_DialectWithAppendOne(t *testing.T) {
 	const appendOne = `
 -- name: append_one
-INSERT INTO outbox_messages (topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source, occurred_at, due_at)
+INSERT INTO outbox_messages (topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata,
+    content_type, source, occurred_at, due_at)
 SELECT ?2, ?3, ?4, ?5, ?6, unhex(?7), ?8, ?9, ?10, ?11, coalesce(?12, 0) WHERE ?1 IS NOT NULL
 ON CONFLICT DO NOTHING
 RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
@@ -36,6 +37,7 @@ RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 	text, err := fs.ReadFile(own.SQL, "outbox.sql")
 	require.NoError(t, err)
 	own.SQL = adapted{own: fstest.MapFS{"outbox.sql": {Data: append(text, appendOne...)}}, FS: own.SQL}
+
 	payloadtest.Unchanged(t, database{driver: "sqlite", dialect: own}.prepare(t)(t))
 }
 
@@ -50,6 +52,7 @@ SELECT no_such_function(?1, ?2);
 	text, err := fs.ReadFile(own.SQL, "outbox.sql")
 	require.NoError(t, err)
 	own.SQL = adapted{own: fstest.MapFS{"outbox.sql": {Data: append(text, custom...)}}, FS: own.SQL}
+
 	outbox := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 
 	_, err = outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("1", nil)})

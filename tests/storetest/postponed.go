@@ -2,7 +2,6 @@ package storetest
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -24,12 +23,13 @@ func (b *storedBench) postponer() middleware.Postponer { return b.StoredStore.(m
 // delivered, ctx must be the message's context.
 func (b *storedBench) postpone(t *testing.T, ctx context.Context, p inbox.Postponed, pause time.Duration) (attempts int) {
 	t.Helper()
-	attempts, wait, err := b.postponer().Postpone(ctx, p, func(int) time.Duration { return pause })
+	attempts, wait, err := b.postponer().Postpone(ctx, p, retryAfter(pause))
 	require.NoError(t, err)
 	require.Equal(t, pause, wait)
 	return attempts
 }
 
+// failed returns a broker delivery whose handler has failed.
 func failed(id string) inbox.Postponed {
 	return inbox.Postponed{Key: plainKey(id), UUID: id, Topic: "orders", Payload: []byte("payload of " + id), Error: "away"}
 }
@@ -50,16 +50,17 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	p.Key.Tenant = "t"
 	p.Key.IdempotencyKey = "k"
 	p.Metadata = map[string]string{"k": "v", "\xfe": "key", "binary": "\x00\xff", "": "empty"}
+
 	tombstone := failed("tombstone")
 	tombstone.Payload = nil
 	tombstone.Metadata = map[string]string{"Gr\xf6\xdfe": "cp1252", "Gr?e": "clean", "Gr??e": "clean as well"}
+
 	twin := failed("order 7 anew") // a different message with the same idempotency key
 	twin.Key.Tenant = "t"
-
 	twin.Key.IdempotencyKey = "k"
-	assert.Equal(t, 1, b.postpone(t, t.Context(), p, never))
-	assert.Equal(t, 2, b.postpone(t, t.Context(), p, moment), "the last word counts")
 
+	assert.Equal(t, 1, b.postpone(t, t.Context(), p, never))
+	assert.Equal(t, 2, b.postpone(t, t.Context(), p, moment), "the second delay replaces the first")
 	b.postpone(t, t.Context(), twin, 2*moment)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -74,11 +75,9 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	msg = awaitDelivery(t, messages)
 	assert.Equal(t, twin.Key, keyOf(t, msg))
 
-	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	assert.Equal(t, inbox.Duplicate, outcome)
-
+	b.requireHandled(t, inbox.Duplicate, b.StoredStore, keyOf(t, msg))
 	msg.Ack()
+
 	b.postpone(t, t.Context(), tombstone, moment)
 	msg = awaitDelivery(t, messages)
 	assert.Nil(t, []byte(msg.Payload))
@@ -93,15 +92,12 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 // delivery succeeds, the copy is skipped as a duplicate.
 func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), failed("a"), moment)
-	outcome, err := b.handle(b.second, plainKey("a"), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+
+	b.requireHandled(t, inbox.Fresh, b.second, plainKey("a"))
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
-	outcome, err = b.handle(b.StoredStore, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Duplicate, outcome)
+	b.requireHandled(t, inbox.Duplicate, b.StoredStore, keyOf(t, msg))
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -111,7 +107,9 @@ func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 // An accepted message keeps its sequence number and its message ID when it fails.
 func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 	first := b.take(t, parcel("a"))[0]
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	for n := 1; n < 4; n++ {
 		msg := awaitDelivery(t, messages)
 		require.Equal(t, "a", msg.UUID)
@@ -141,8 +139,8 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 		e.OrderingKey = id[:1]
 		all = append(all, e)
 	}
-
 	b.take(t, all...)
+
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
@@ -172,23 +170,24 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 // Ordering also holds for broker deliveries. While a message is retrying, later messages with the
 // same ordering key are queued behind it.
 func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
-	behind := func(id string) bool {
-		p := failed(id)
-		p.OrderingKey = id[:1]
+	// queueBehind reports whether the message was queued behind another one. The ID's letter is its ordering key.
+	queueBehind := func(id string) bool {
+		p := failedWithKey(id, id[:1])
 		kept, _, err := b.postponer().Behind(t.Context(), p)
 		require.NoError(t, err)
 		return kept
 	}
 
-	require.False(t, behind("x0"), "nothing waits")
-	first := failed("x0")
-	first.OrderingKey = "x"
+	require.False(t, queueBehind("x0"), "nothing waits")
+
+	first := failedWithKey("x0", "x")
 	b.postpone(t, t.Context(), first, 4*moment)
-	require.True(t, behind("x1"))
-	require.True(t, behind("x2"))
-	require.True(t, behind("x1"), "it came again")
-	require.False(t, behind("x0"), "it came again, and is the first")
-	require.False(t, behind("y0"))
+
+	require.True(t, queueBehind("x1"))
+	require.True(t, queueBehind("x2"))
+	require.True(t, queueBehind("x1"), "it came again")
+	require.False(t, queueBehind("x0"), "it came again, and is the first")
+	require.False(t, queueBehind("y0"))
 
 	cfg := quick()
 	cfg.Workers = 4
@@ -197,25 +196,23 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 	for _, want := range []string{"x0", "x1", "x2"} {
 		msg := awaitDelivery(t, messages)
 		require.Equal(t, want, msg.UUID)
-		require.True(t, behind("x3"), "while one of them is handled")
+		require.True(t, queueBehind("x3"), "while one of them is handled")
 		b.done(t, msg)
 	}
 
 	b.done(t, awaitDelivery(t, messages))
-	testutil.Eventually(t, "the ordering key to be unblocked", func() bool { return !behind("x4") }, patiently)
+	testutil.Eventually(t, "the ordering key to be unblocked", func() bool { return !queueBehind("x4") }, patiently)
 	b.requireEffects(t, "x0", "x1", "x2", "x3")
 }
 
 // If a retrying message is redelivered and processed, its ordering key is unblocked immediately,
 // even though its copy in the retry queue is not yet due.
 func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
-	ordered := func(id string) inbox.Postponed {
-		p := failed(id)
-		p.OrderingKey = id[:1]
-		return p
-	}
+	// The ID's letter is its ordering key.
+	ordered := func(id string) inbox.Postponed { return failedWithKey(id, id[:1]) }
 
 	b.postpone(t, t.Context(), ordered("x0"), never)
+
 	kept, waits, err := b.postponer().Behind(t.Context(), ordered("x0"))
 	require.NoError(t, err)
 	require.False(t, kept)
@@ -225,11 +222,10 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 	require.True(t, kept)
 
-	outcome, err := b.handle(b.second, plainKey("x0"), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	b.requireHandled(t, inbox.Fresh, b.second, plainKey("x0"))
 
 	require.NoError(t, b.postponer().Retire(t.Context(), plainKey("x0")))
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.done(t, awaitDelivery(t, messages)) // x1
 
@@ -239,6 +235,7 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 
 	kept, _, err = b.postponer().Behind(t.Context(), ordered("y1"))
 	require.NoError(t, err)
+
 	require.False(t, kept)
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "x0", "x1", "y0")
@@ -256,27 +253,27 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
 
 	b.take(t, parcel("held"))
-	stale, _, closeIt := receiveExpiring(t, b.StoredStore, minLease)
+
+	stale, _, unsubscribe := receiveExpiring(t, b.StoredStore, minLease)
 	others, _ := subscribe(t, b.second, quick())
 	msg := awaitDelivery(t, others)
 
-	_, _, err = b.postponer().Postpone(context.WithoutCancel(stale.Context()), redelivered(t, stale), func(int) time.Duration { return never })
+	_, _, err = b.postponer().Postpone(context.WithoutCancel(stale.Context()), redelivered(t, stale), retryAfter(never))
 	require.ErrorIs(t, err, inbox.ErrInFlight)
 
-	outcome, err := b.handle(b.second, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	b.requireHandled(t, inbox.Fresh, b.second, keyOf(t, msg))
 
 	msg.Ack()
 	stale.Nack()
-	closeIt()
+	unsubscribe()
 	b.requireEffects(t, "held")
 }
 
 // An interrupted retry is redelivered. Its attempt count and last error do not change.
 func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), failed("a"), moment)
-	messages, closeIt := subscribe(t, b.StoredStore, quick())
+
+	messages, unsubscribe := subscribe(t, b.StoredStore, quick())
 	for range 3 {
 		awaitDelivery(t, messages).Nack()
 	}
@@ -284,12 +281,13 @@ func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	msg := awaitDelivery(t, messages)
 	rows := b.waiting(t, inboxstore.DeadFilter{})
 	require.Len(t, rows, 1)
-	assert.Equal(t, "away after 1", fmt.Sprint(rows[0].LastError, " after ", rows[0].Attempts))
+	assert.Equal(t, "away", rows[0].LastError)
+	assert.Equal(t, 1, rows[0].Attempts)
 
 	changed, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	require.Zero(t, changed.Changed, "the retry is running")
 
 	b.done(t, msg)
-	closeIt()
+	unsubscribe()
 }

@@ -33,6 +33,7 @@ func (b *storedBench) routed(ctx context.Context, details delivery.Details) cont
 func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 	const unusual = "É \"<\\\t\u2028😀 "
 	longest := strings.Repeat("x", inbox.MaxID)
+
 	for _, text := range []string{"retrying", unusual, longest, "null", "007"} {
 		b.postpone(t, b.routed(t.Context(), delivery.Details{}), failedWithKey(text, text), never)
 	}
@@ -40,25 +41,29 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 	accepted := parcel("accepted")
 	accepted.OrderingKey = "accepted"
 	b.take(t, accepted)
+
 	require.NoError(t, b.Bury(b.routed(t.Context(), delivery.Details{UUID: "dead", OrderingKey: "dead"}),
 		inbox.Dead{Consumer: consumer, MessageID: "dead", Topic: "orders", Payload: failed("dead").Payload, Error: "failed", Attempts: 1}))
 
 	var calls sync.WaitGroup
 	defer calls.Wait()
 
-	check := func(id, orderingKey string, want bool) {
+	check := func(id, orderingKey string, wantQueued bool) {
 		calls.Go(func() {
 			ctx := b.routed(t.Context(), delivery.Details{Queueing: delivery.BehindOptions{AckIfStoredUnchanged: true}})
 			kept, hasCopy, err := b.postponer().Behind(ctx, failedWithKey(id, orderingKey))
 			assert.NoError(t, err)
 			assert.False(t, hasCopy)
-			assert.Equal(t, want, kept, "ID %q, ordering key %q", id, orderingKey)
+			assert.Equal(t, wantQueued, kept, "ID %q, ordering key %q", id, orderingKey)
 		})
 	}
 
 	for i, text := range []string{"retrying", unusual, longest, "null", "007", "accepted", "dead", "new"} {
-		check(fmt.Sprint("later ", i), text, text != "dead" && text != "new")
-		check(text, "", text != "accepted" && text != "new")
+		blocksItsKey := text != "dead" && text != "new"
+		check(fmt.Sprint("later ", i), text, blocksItsKey)
+
+		isStoredUnchanged := text != "accepted" && text != "new"
+		check(text, "", isStoredUnchanged)
 	}
 }
 
@@ -69,16 +74,16 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 		stored    []string
 		own, want string // want is the key under which the message is stored, if any
 	}{
-		{nil, record, ""},
-		{nil, partition, ""},
-		{[]string{"other record"}, record, ""},
-		{[]string{"other record"}, partition, ""},
-		{[]string{record}, record, record},
-		{[]string{record}, partition, record},
-		{[]string{partition}, record, partition},
-		{[]string{partition}, partition, partition},
-		{[]string{partition, record}, record, record},
-		{[]string{partition, record}, partition, record},
+		{own: record},
+		{own: partition},
+		{stored: []string{"other record"}, own: record},
+		{stored: []string{"other record"}, own: partition},
+		{stored: []string{record}, own: record, want: record},
+		{stored: []string{record}, own: partition, want: record},
+		{stored: []string{partition}, own: record, want: partition},
+		{stored: []string{partition}, own: partition, want: partition},
+		{stored: []string{partition, record}, own: record, want: record},
+		{stored: []string{partition, record}, own: partition, want: record},
 	} {
 		for _, redelivery := range []bool{false, true} {
 			unique := func(name string) string { return fmt.Sprint(name, i, redelivery) }

@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// waitingLister is a store with the operator's methods for the retry queue.
 type waitingLister interface {
 	ListWaiting(ctx context.Context, filter inboxstore.DeadFilter) ([]inboxstore.WaitingRow, error)
 	ReadWaiting(ctx context.Context, seq int64) (inboxstore.WaitingRow, error)
@@ -56,26 +57,34 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 
 	row, err := store.ReadWaiting(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
-	assert.Equal(t, "billing m1 orders 1 error 1 payload of m1", fmt.Sprint(row.Consumer, " ", row.Envelope.Message.UUID, " ", row.Envelope.Topic, " ",
-		row.Attempts, " ", row.LastError, " ", string(row.Envelope.Message.Payload)))
+	assert.Equal(t, "billing", row.Consumer)
+	assert.Equal(t, "m1", row.Envelope.Message.UUID)
+	assert.Equal(t, "orders", row.Envelope.Topic)
+	assert.Equal(t, 1, row.Attempts)
+	assert.Equal(t, "error 1", row.LastError)
+	assert.Equal(t, "payload of m1", string(row.Envelope.Message.Payload))
 	assert.WithinDuration(t, time.Now().Add(never), row.Envelope.DueAt, time.Minute)
 	assert.WithinDuration(t, time.Now(), row.FailedAt, time.Minute)
 
-	_, err = store.ReadWaiting(t.Context(), 999)
+	_, err = store.ReadWaiting(t.Context(), unknownSeq)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)
 
 	// An expired lease does not protect a message. The literal is in the past as a date and as microseconds.
-	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET state = 'leased', receipt = 'r', lease_owner = 'crashed', lease_until = '20000101'
+	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored
+		SET state = 'leased', receipt = 'r', lease_owner = 'crashed', lease_until = '20000101'
 		WHERE message_id IN ('m1', 'elsewhere')`))
-	changed, err := store.GiveUp(t.Context(), row.Seq, 999)
+	changed, err := store.GiveUp(t.Context(), row.Seq, unknownSeq)
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 2, Changed: 1}, changed)
 
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
-	assert.Equal(t, "billing m1 orders 1 error 1", fmt.Sprint(dead[0].Consumer, " ", dead[0].Envelope.Message.UUID, " ", dead[0].Envelope.Topic, " ",
-		dead[0].Attempts, " ", dead[0].LastError))
+	assert.Equal(t, "billing", dead[0].Consumer)
+	assert.Equal(t, "m1", dead[0].Envelope.Message.UUID)
+	assert.Equal(t, "orders", dead[0].Envelope.Topic)
+	assert.Equal(t, 1, dead[0].Attempts)
+	assert.Equal(t, "error 1", dead[0].LastError)
 
 	changed, err = store.GiveUpAll(t.Context(), inboxstore.DeadFilter{Consumer: "mailing"})
 	require.NoError(t, err)
@@ -143,10 +152,15 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	require.True(t, inboxstore.WasAccepted(msg.Context(), p.Key))
 
 	store := b.StoredStore.(waitingLister)
-	said := func(e outboxstore.Envelope) string {
-		return fmt.Sprint(e.Topic, " ", e.ContentType, " ", e.Source, " ", e.OccurredAt.UTC().Format(time.RFC3339Nano))
+	requireOriginalFields := func(got outboxstore.Envelope) {
+		t.Helper()
+		assert.Equal(t, "orders.created", got.Topic)
+		assert.Equal(t, "text/plain", got.ContentType)
+		assert.Equal(t, "shop", got.Source)
+		assert.Equal(t, e.OccurredAt, got.OccurredAt.UTC())
 	}
-	const want = "orders.created text/plain shop 2026-01-02T03:04:05.000006Z"
+
+	// The message becomes dead in its handler.
 	require.NoError(t, b.StoredStore.(middleware.Burier).Bury(msg.Context(), inbox.Dead{
 		Consumer: consumer, MessageID: "a", Topic: "another", Payload: p.Payload, Error: "dead", Attempts: 3,
 	}))
@@ -155,20 +169,22 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
-	assert.Equal(t, want, said(dead[0].Envelope))
+	requireOriginalFields(dead[0].Envelope)
 
+	// An operator makes a second message dead.
 	e.Message.UUID = "b"
 	b.take(t, e)
 	msg = awaitDelivery(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
+
 	_, err = store.GiveUpAll(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 
 	dead, err = store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
-	assert.Equal(t, want, said(dead[1].Envelope))
+	requireOriginalFields(dead[1].Envelope)
 }
 
 // Purging a processed message's inbox row also deletes its copy in the retry queue. Otherwise the
@@ -181,7 +197,7 @@ func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
 
 	// SQLite's clock has a resolution of one millisecond.
 	testutil.Eventually(t, "the purge of the inbox row", func() bool {
-		n, err := b.StoredStore.(purger).Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
+		n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
 		require.NoError(t, err)
 		return n > 0
 	}, patiently)
@@ -190,17 +206,11 @@ func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-type purger interface {
-	Purge(ctx context.Context, keep inboxstore.Retention, limit int) (int64, error)
-}
-
 // Messages that are queued behind a failed message are listed with it, and GiveUpAll makes them
 // dead too.
 func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 	for _, id := range []string{"x0", "x1", "x2"} {
-		p := failed(id)
-		p.OrderingKey = "x"
-
+		p := failedWithKey(id, "x")
 		if id == "x0" {
 			b.postpone(t, t.Context(), p, never)
 			continue
@@ -240,6 +250,7 @@ func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 
 	_, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
+
 	msg = awaitDelivery(t, messages)
 	require.Equal(t, "x1", msg.UUID)
 

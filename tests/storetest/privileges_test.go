@@ -20,6 +20,7 @@ type role struct{ name, grants string }
 func newRole(t testing.TB, owner string) role {
 	documented, err := os.ReadFile("../../docs/security.md")
 	require.NoError(t, err)
+
 	block := regexp.MustCompile("(?s)```sql\n(GRANT .*?)```").FindSubmatch(documented)
 	require.NotNil(t, block, "docs/security.md shows no GRANT")
 
@@ -35,6 +36,7 @@ func newRole(t testing.TB, owner string) role {
 // also gets CREATE on the schema, because the suites create extra tables.
 func (r role) enter(t testing.TB, owner, schema, script string) (dsn string) {
 	execute(t, owner, script+";\nGRANT USAGE, CREATE ON SCHEMA "+schema+" TO "+r.name+";\n"+r.grants)
+
 	address, err := url.Parse(owner)
 	require.NoError(t, err)
 	address.User = url.UserPassword(r.name, "service")
@@ -45,6 +47,7 @@ func execute(t testing.TB, dsn, script string) {
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	_, err = db.Exec(script)
 	require.NoError(t, err, script)
 }

@@ -17,11 +17,14 @@ import (
 
 // A14: startup checks and operator queries work while another connection holds SQLite's write lock.
 func TestA14_ReadingWaitsForNoWriter(t *testing.T) {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(1)&_pragma=journal_mode(WAL)")
+	dsn := "file:" + filepath.Join(t.TempDir(), "test.db") +
+		"?_txlock=immediate&_pragma=busy_timeout(1)&_pragma=journal_mode(WAL)"
+	db, err := sql.Open("sqlite", dsn)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
 
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)

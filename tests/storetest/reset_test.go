@@ -21,16 +21,21 @@ func (d database) sqliteFiles(suite testing.TB, tables string) func(testing.TB) 
 	return func(t testing.TB) reusable {
 		// No test crashes the machine, so commits need not wait for the disk.
 		p := d.connect(suite, "file:"+filepath.Join(suite.TempDir(), "test.db")+
-			"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)&_pragma=foreign_keys(1)&_pragma=synchronous(OFF)")
+			"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"+
+			"&_pragma=foreign_keys(1)&_pragma=synchronous(OFF)")
 		p.run(t, tables)
 
-		return reusable{p, func(t testing.TB) {
+		reset := func(t testing.TB) {
 			// Newer tables come first, because they may reference older ones.
+			const buildScript = `SELECT group_concat(
+					iif(name LIKE 'storetest%', 'DROP TABLE ', 'DELETE FROM ') || name, ';' ORDER BY rowid DESC)
+				FROM sqlite_schema WHERE type = 'table' AND name <> ?`
+
 			var script string
-			require.NoError(t, p.db.QueryRow(`SELECT group_concat(iif(name LIKE 'storetest%', 'DROP TABLE ', 'DELETE FROM ') || name, ';' ORDER BY rowid DESC)
-				FROM sqlite_schema WHERE type = 'table' AND name <> ?`, d.dialect.Names().Version).Scan(&script))
+			require.NoError(t, p.db.QueryRow(buildScript, d.dialect.Names().Version).Scan(&script))
 			p.run(t, script)
-		}}
+		}
+		return reusable{pool: p, reset: reset}
 	}
 }
 
@@ -54,7 +59,7 @@ func (d database) postgresSchemas(suite testing.TB, tables string) func(testing.
 
 		script := "CREATE SCHEMA " + schema + ";\n" + tables
 		owner := d.connect(suite, address)
-		db := reusable{owner, func(t testing.TB) { owner.run(t, d.resetScript()) }}
+		db := reusable{pool: owner, reset: func(t testing.TB) { owner.run(t, d.resetScript()) }}
 		if d.features.Restricted {
 			db.pool = d.connect(suite, service.enter(t, address, schema, script))
 		} else {
@@ -70,8 +75,8 @@ func (d database) postgresSchemas(suite testing.TB, tables string) func(testing.
 func (d database) resetScript() string {
 	return fmt.Sprintf(`DO $$ DECLARE r record; BEGIN
 	FOR r IN SELECT c.relname, c.relkind FROM pg_depend AS d JOIN pg_class AS c ON c.oid = d.objid
-		WHERE d.refclassid = 'pg_namespace'::regclass AND d.refobjid = current_schema()::regnamespace AND d.classid = 'pg_class'::regclass
-		AND c.relname <> '%s'
+		WHERE d.refclassid = 'pg_namespace'::regclass AND d.refobjid = current_schema()::regnamespace
+		AND d.classid = 'pg_class'::regclass AND c.relname <> '%s'
 	LOOP
 		EXECUTE format(CASE
 			WHEN r.relname LIKE 'storetest%%' THEN 'DROP TABLE IF EXISTS %%I CASCADE'

@@ -50,72 +50,74 @@ type StoredHarness struct {
 // Stored runs the conformance suite for a durable inbox. It checks accepting messages, delivering
 // them under a lease, ordering keys, delayed retries and dead messages.
 func Stored(t *testing.T, h StoredHarness) {
+	singleWriter := h.Features.SingleWriter
+
 	tests := []struct {
 		name string
-		when bool
 		run  func(*testing.T, *storedBench)
+		omit bool // the subtest does not apply to this store
 	}{
-		{"A4_DeliveryOfAnAcceptedMessageIsSkipped", true, deliveryOfAnAcceptedMessageIsSkipped},
-		{"A4_DeadMessageMayComeAgain", true, deadMessageMayComeAgain},
-		{"A9_AcceptedMessageIsNoCommittedOne", true, acceptedMessageIsNoCommittedOne},
-		{"A15_StaleLeasedHandlerSendsNothing", h.Features.SQL, staleLeasedHandlerSendsNothing},
-		{"A18_AcceptedMessagesAreNeverPurged", true, acceptedMessagesAreNeverPurged},
-		{"A18_ForgottenMessageIsAcceptedAnew", true, forgottenMessageIsAcceptedAnew},
-		{"B1_AcceptNeedsAUnitOfWork", true, acceptNeedsAUnitOfWork},
-		{"B1_AcceptedResultsComeInTheOrderGiven", true, acceptedResultsComeInTheOrderGiven},
-		{"B1_AcceptedEnvelopeIsReturned", true, acceptedEnvelopeIsReturned},
-		{"B1_HandledMessageIsAlreadyAccepted", true, handledMessageIsAlreadyAccepted},
-		{"B1_DuplicateOfAnOpenAcceptWaits", !h.Features.SingleWriter, duplicateOfAnOpenAcceptWaits},
-		{"B1_DuplicateOfAMessageThatIsBeingHandledDoesNotWait", !h.Features.SingleWriter, duplicateOfAMessageThatIsBeingHandledDoesNotWait},
-		{"B2_RollbackLeavesNothingAccepted", true, rollbackLeavesNothingAccepted},
-		{"B2_CallersTransactionAccepts", h.Features.SQL, callersTransactionAccepts},
-		{"B2_OwnTransactionWhateverTheContextCarries", !h.Features.SingleWriter, ownAcceptWhateverTheContextCarries},
-		{"B3_AnyNumberOfSeveralConsumers", true, anyNumberOfSeveralConsumers},
-		{"B3_OppositeOrderCannotDeadlock", true, oppositeAcceptsCannotDeadlock},
-		{"C2_EveryFaultIsNamedBeforeAnythingIsWritten", true, everyFaultIsNamedBeforeAnythingIsWritten},
-		{"B4_AcceptedMessageIsHandledOnce", true, acceptedMessageIsHandledOnce},
-		{"B4_TwoStoresOnOneUnitOfWork", true, twoStoresOnOneUnitOfWork},
-		{"B4_FenceHidesTheRow", true, fenceHidesTheRow},
-		{"B4_FenceInABatch", true, fenceInABatch},
-		{"B4_OldAndNewLeaseInABatch", true, oldAndNewLeaseInABatch},
-		{"B4_StaleHolderCannotCommit", true, staleHolderCannotCommit},
-		{"B4_FailedHandlerLeavesTheMessage", true, failedHandlerLeavesTheMessage},
-		{"B4_AckWithoutAnInboxCompletes", true, ackWithoutAnInboxCompletes},
-		{"B4_NackComesAgainAndNeverDies", true, nackComesAgainAndNeverDies},
-		{"B4_RowsThatWaitAreRenewed", true, rowsThatWaitAreRenewed},
-		{"B4_OrderingKeysComeInOrder", true, orderingKeysComeInOrder},
-		{"B4_ClaimStopsAtAGapInAKey", h.Features.SQL, claimStopsAtAGapInAKey},
-		{"B4_RunningRetryBlocksItsKey", h.Features.SQL, runningRetryBlocksItsKey},
-		{"B4_OldestDueFirst", true, oldestDueFirst},
-		{"B4_ManySubscribersHandleEachMessageOnce", true, manySubscribersHandleEachMessageOnce},
-		{"B4_CommitWakesTheSubscriber", true, commitWakesTheSubscriber},
-		{"B4_CloseWaitsForHandlersAndGivesBack", true, closeWaitsForHandlersAndGivesBack},
-		{"B4_ConsumersHaveQueuesOfTheirOwn", true, consumersHaveQueuesOfTheirOwn},
-		{"B5_DelayedMessageComesWhenItIsDue", true, delayedMessageComesWhenItIsDue},
-		{"B6_BuriedMessageIsDeadAndItsIDFree", true, buriedMessageIsDeadAndItsIDFree},
-		{"B6_AckOfAFailedMessageIsNoSuccess", true, ackOfAFailedMessageIsNoSuccess},
-		{"B6_DeadMessageIsKeptAsItCameLast", true, deadMessageIsKeptAsItCameLast},
-		{"B6_FailedMessageComesAgainAsItWasDelivered", true, failedMessageComesAgainAsItWasDelivered},
-		{"B6_DeliveryBesideAWaitingCopyIsHandled", true, deliveryBesideAWaitingCopyIsHandled},
-		{"B6_FailedAcceptedMessageStaysAccepted", true, failedAcceptedMessageStaysAccepted},
-		{"B6_LaterMessagesOfItsKeyWaitBehindAFailedOne", true, laterMessagesOfItsKeyWaitBehindAFailedOne},
-		{"B6_DeliveriesArePutBehindAFailedOneOfTheirKey", true, deliveriesArePutBehindAFailedOneOfTheirKey},
-		{"B6_ConcurrentDeliveriesFindTheirStoredMessages", true, concurrentDeliveriesFindTheirStoredMessages},
-		{"B6_RecordKeyStaysUnderOneOrderingKey", true, recordKeyStaysUnderOneOrderingKey},
-		{"B6_HandledMessageLetsItsKeyGoOn", true, handledMessageLetsItsKeyGoOn},
-		{"B6_CountedAndNotKept", true, countedAndNotKept},
-		{"B6_InterruptedTryCountsForNothing", h.Features.SQL, interruptedTryCountsForNothing},
-		{"B6_FailedMessageKeepsWhatItsRowSays", h.Features.SQL, failedMessageKeepsWhatItsRowSays},
-		{"B6_UndecodableMessageIsDead", h.Features.SQL, undecodableMessageIsDead},
-		{"B6_PurgeTakesCopiesOfHandledMessages", true, purgeTakesCopiesOfHandledMessages},
-		{"B7_MessagesBehindAFailedOneAreGivenUp", h.Features.SQL, messagesBehindAFailedOneAreGivenUp},
-		{"B7_OperatorDecidesAboutWaitingMessages", h.Features.SQL, operatorDecidesAboutWaitingMessages},
-		{"B7_OrderedMessageIsGivenUp", h.Features.SQL, orderedMessageIsGivenUp},
-		{"B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp", h.Features.SQL, messageWhoseKeyIsBeingHandledIsNotGivenUp},
+		{name: "A4_DeliveryOfAnAcceptedMessageIsSkipped", run: deliveryOfAnAcceptedMessageIsSkipped},
+		{name: "A4_DeadMessageMayComeAgain", run: deadMessageMayComeAgain},
+		{name: "A9_AcceptedMessageIsNoCommittedOne", run: acceptedMessageIsNoCommittedOne},
+		{name: "A15_StaleLeasedHandlerSendsNothing", run: staleLeasedHandlerSendsNothing, omit: !h.Features.SQL},
+		{name: "A18_AcceptedMessagesAreNeverPurged", run: acceptedMessagesAreNeverPurged},
+		{name: "A18_ForgottenMessageIsAcceptedAnew", run: forgottenMessageIsAcceptedAnew},
+		{name: "B1_AcceptNeedsAUnitOfWork", run: acceptNeedsAUnitOfWork},
+		{name: "B1_AcceptedResultsComeInTheOrderGiven", run: acceptedResultsComeInTheOrderGiven},
+		{name: "B1_AcceptedEnvelopeIsReturned", run: acceptedEnvelopeIsReturned},
+		{name: "B1_HandledMessageIsAlreadyAccepted", run: handledMessageIsAlreadyAccepted},
+		{name: "B1_DuplicateOfAnOpenAcceptWaits", run: duplicateOfAnOpenAcceptWaits, omit: singleWriter},
+		{name: "B1_DuplicateOfAMessageThatIsBeingHandledDoesNotWait", run: duplicateOfAMessageThatIsBeingHandledDoesNotWait, omit: singleWriter},
+		{name: "B2_RollbackLeavesNothingAccepted", run: rollbackLeavesNothingAccepted},
+		{name: "B2_CallersTransactionAccepts", run: callersTransactionAccepts, omit: !h.Features.SQL},
+		{name: "B2_OwnTransactionWhateverTheContextCarries", run: ownAcceptWhateverTheContextCarries, omit: singleWriter},
+		{name: "B3_AnyNumberOfSeveralConsumers", run: anyNumberOfSeveralConsumers},
+		{name: "B3_OppositeOrderCannotDeadlock", run: oppositeAcceptsCannotDeadlock},
+		{name: "C2_EveryFaultIsNamedBeforeAnythingIsWritten", run: everyFaultIsNamedBeforeAnythingIsWritten},
+		{name: "B4_AcceptedMessageIsHandledOnce", run: acceptedMessageIsHandledOnce},
+		{name: "B4_TwoStoresOnOneUnitOfWork", run: twoStoresOnOneUnitOfWork},
+		{name: "B4_FenceHidesTheRow", run: fenceHidesTheRow},
+		{name: "B4_FenceInABatch", run: fenceInABatch},
+		{name: "B4_OldAndNewLeaseInABatch", run: oldAndNewLeaseInABatch},
+		{name: "B4_StaleHolderCannotCommit", run: staleHolderCannotCommit},
+		{name: "B4_FailedHandlerLeavesTheMessage", run: failedHandlerLeavesTheMessage},
+		{name: "B4_AckWithoutAnInboxCompletes", run: ackWithoutAnInboxCompletes},
+		{name: "B4_NackComesAgainAndNeverDies", run: nackComesAgainAndNeverDies},
+		{name: "B4_RowsThatWaitAreRenewed", run: rowsThatWaitAreRenewed},
+		{name: "B4_OrderingKeysComeInOrder", run: orderingKeysComeInOrder},
+		{name: "B4_ClaimStopsAtAGapInAKey", run: claimStopsAtAGapInAKey, omit: !h.Features.SQL},
+		{name: "B4_RunningRetryBlocksItsKey", run: runningRetryBlocksItsKey, omit: !h.Features.SQL},
+		{name: "B4_OldestDueFirst", run: oldestDueFirst},
+		{name: "B4_ManySubscribersHandleEachMessageOnce", run: manySubscribersHandleEachMessageOnce},
+		{name: "B4_CommitWakesTheSubscriber", run: commitWakesTheSubscriber},
+		{name: "B4_CloseWaitsForHandlersAndGivesBack", run: closeWaitsForHandlersAndGivesBack},
+		{name: "B4_ConsumersHaveQueuesOfTheirOwn", run: consumersHaveQueuesOfTheirOwn},
+		{name: "B5_DelayedMessageComesWhenItIsDue", run: delayedMessageComesWhenItIsDue},
+		{name: "B6_BuriedMessageIsDeadAndItsIDFree", run: buriedMessageIsDeadAndItsIDFree},
+		{name: "B6_AckOfAFailedMessageIsNoSuccess", run: ackOfAFailedMessageIsNoSuccess},
+		{name: "B6_DeadMessageIsKeptAsItCameLast", run: deadMessageIsKeptAsItCameLast},
+		{name: "B6_FailedMessageComesAgainAsItWasDelivered", run: failedMessageComesAgainAsItWasDelivered},
+		{name: "B6_DeliveryBesideAWaitingCopyIsHandled", run: deliveryBesideAWaitingCopyIsHandled},
+		{name: "B6_FailedAcceptedMessageStaysAccepted", run: failedAcceptedMessageStaysAccepted},
+		{name: "B6_LaterMessagesOfItsKeyWaitBehindAFailedOne", run: laterMessagesOfItsKeyWaitBehindAFailedOne},
+		{name: "B6_DeliveriesArePutBehindAFailedOneOfTheirKey", run: deliveriesArePutBehindAFailedOneOfTheirKey},
+		{name: "B6_ConcurrentDeliveriesFindTheirStoredMessages", run: concurrentDeliveriesFindTheirStoredMessages},
+		{name: "B6_RecordKeyStaysUnderOneOrderingKey", run: recordKeyStaysUnderOneOrderingKey},
+		{name: "B6_HandledMessageLetsItsKeyGoOn", run: handledMessageLetsItsKeyGoOn},
+		{name: "B6_CountedAndNotKept", run: countedAndNotKept},
+		{name: "B6_InterruptedTryCountsForNothing", run: interruptedTryCountsForNothing, omit: !h.Features.SQL},
+		{name: "B6_FailedMessageKeepsWhatItsRowSays", run: failedMessageKeepsWhatItsRowSays, omit: !h.Features.SQL},
+		{name: "B6_UndecodableMessageIsDead", run: undecodableMessageIsDead, omit: !h.Features.SQL},
+		{name: "B6_PurgeTakesCopiesOfHandledMessages", run: purgeTakesCopiesOfHandledMessages},
+		{name: "B7_MessagesBehindAFailedOneAreGivenUp", run: messagesBehindAFailedOneAreGivenUp, omit: !h.Features.SQL},
+		{name: "B7_OperatorDecidesAboutWaitingMessages", run: operatorDecidesAboutWaitingMessages, omit: !h.Features.SQL},
+		{name: "B7_OrderedMessageIsGivenUp", run: orderedMessageIsGivenUp, omit: !h.Features.SQL},
+		{name: "B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp", run: messageWhoseKeyIsBeingHandledIsNotGivenUp, omit: !h.Features.SQL},
 	}
 
 	for _, test := range tests {
-		if test.when {
+		if !test.omit {
 			t.Run(test.name, func(t *testing.T) { test.run(t, newStoredBench(t, h.New, h.Features)) })
 		}
 	}
@@ -136,7 +138,7 @@ type storedBench struct {
 
 func newStoredBench(t *testing.T, open func(testing.TB) (store, second StoredStore), f Features) *storedBench {
 	store, second := open(t)
-	return &storedBench{newBench(t, store.UnitOfWork(), f), store, second}
+	return &storedBench{bench: newBench(t, store.UnitOfWork(), f), StoredStore: store, second: second}
 }
 
 const consumer = "billing"
@@ -173,17 +175,19 @@ func quick() inboxstore.SubscriberConfig {
 	}
 }
 
-// subscribe subscribes to the consumer's durable inbox. The subscription ends when closeIt is
+// subscribe subscribes to the consumer's durable inbox. The subscription ends when unsubscribe is
 // called or the test finishes.
-func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig) (messages <-chan *message.Message, closeIt func()) {
+func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig) (messages <-chan *message.Message, unsubscribe func()) {
 	t.Helper()
+
 	s, err := inboxstore.NewSubscriber(store, cfg)
 	require.NoError(t, err)
 	messages, err = s.Subscribe(context.Background(), consumer)
 	require.NoError(t, err)
-	closeIt = func() { require.NoError(t, s.Close()) }
-	t.Cleanup(closeIt)
-	return messages, closeIt
+
+	unsubscribe = func() { require.NoError(t, s.Close()) }
+	t.Cleanup(unsubscribe)
+	return messages, unsubscribe
 }
 
 // awaitDelivery returns the next message of a subscription.
@@ -195,7 +199,7 @@ func awaitDelivery(t testing.TB, messages <-chan *message.Message) *message.Mess
 // receiveExpiring returns a delivery whose lease expires within twice the returned duration, because
 // renewals end at HandleTimeout. The claim and the start must also fit into that duration, so it grows
 // on a slow machine.
-func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg *message.Message, used time.Duration, closeIt func()) {
+func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg *message.Message, used time.Duration, unsubscribe func()) {
 	t.Helper()
 
 	for ; ; lease *= 2 {
@@ -204,12 +208,12 @@ func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg 
 		cfg.Lease = lease
 		cfg.HandleTimeout = lease
 
-		messages, closeIt := subscribe(t, store, cfg)
+		messages, unsubscribe := subscribe(t, store, cfg)
 		select {
 		case msg := <-messages:
-			return msg, lease, closeIt
+			return msg, lease, unsubscribe
 		case <-time.After(5 * lease):
-			closeIt()
+			unsubscribe()
 		}
 	}
 }
@@ -221,7 +225,7 @@ const minLease = 100 * time.Millisecond
 func keyOf(t testing.TB, msg *message.Message) inbox.Key {
 	t.Helper()
 	key, ok := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
-	require.True(t, ok, "the delivery says nothing of its claim")
+	require.True(t, ok, "the delivery carries no claim")
 	return key
 }
 
@@ -229,8 +233,12 @@ func keyOf(t testing.TB, msg *message.Message) inbox.Key {
 // calls the function also if it is not nil, and records an effect.
 func (b *storedBench) handle(store StoredStore, key inbox.Key, also func(ctx context.Context) error) (outcome inbox.Outcome, err error) {
 	err = store.UnitOfWork().Do(context.Background(), func(ctx context.Context) (err error) {
-		if outcome, err = store.TryBegin(ctx, key); err != nil || outcome != inbox.Fresh {
+		outcome, err = store.TryBegin(ctx, key)
+		if err != nil {
 			return err
+		}
+		if outcome != inbox.Fresh {
+			return nil
 		}
 
 		if also != nil {
@@ -244,6 +252,15 @@ func (b *storedBench) handle(store StoredStore, key inbox.Key, also func(ctx con
 	return outcome, err
 }
 
+// requireHandled is like handle, for a delivery that must end with the given outcome and no error.
+func (b *storedBench) requireHandled(t *testing.T, want inbox.Outcome, store StoredStore, key inbox.Key) {
+	t.Helper()
+
+	outcome, err := b.handle(store, key, nil)
+	require.NoError(t, err)
+	require.Equal(t, want, outcome, "message %q", key.MessageID)
+}
+
 // effectOn is like effect, but uses the given unit of work.
 func (b *storedBench) effectOn(ctx context.Context, work *uow.UnitOfWork, name string) error {
 	other := &bench{Features: b.Features, work: work}
@@ -253,8 +270,10 @@ func (b *storedBench) effectOn(ctx context.Context, work *uow.UnitOfWork, name s
 	return b.effect(ctx, name)
 }
 
+// plainKey returns the key of a broker delivery to the test consumer.
 func plainKey(id string) inbox.Key { return inbox.Key{Consumer: consumer, MessageID: id} }
 
+// parcels returns n envelopes with the IDs m-000, m-001 and so on.
 func parcels(n int) []inboxstore.Envelope {
 	all := make([]inboxstore.Envelope, n)
 	for i := range all {

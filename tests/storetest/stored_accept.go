@@ -41,10 +41,13 @@ func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 	sameKey := parcel("other id")
 	sameKey.IdempotencyKey = "k1"
 	sameKey.Tenant = "t"
+
 	otherTenant := parcel("other tenant")
 	otherTenant.IdempotencyKey = "k1"
+
 	otherTopic := parcel("stored")
 	otherTopic.Topic = "audit"
+
 	otherConsumer := parcel("stored")
 	otherConsumer.Consumer = "audit"
 
@@ -53,13 +56,16 @@ func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 	stored, outcomes := acceptedIDs(results)
 	assert.Equal(t, []inboxstore.Outcome{yes, no, no, yes, yes, no, yes, no, no}, outcomes)
 	assert.Equal(t, []string{"z", "stored", "stored", "a", "other tenant", "stored", "stored", "z", "stored"}, stored)
+
 	assert.Equal(t, seq, results[1].Seq)
 	assert.Equal(t, seq, results[2].Seq)
 	assert.Equal(t, results[0].Seq, results[7].Seq)
 	assert.Equal(t, consumer, results[1].Envelope.Consumer)
 	assert.Equal(t, "audit", results[6].Envelope.Consumer)
+
 	assert.False(t, results[1].Conflict)
 	assert.True(t, results[2].Conflict, "same key, other payload")
+
 	assert.Less(t, results[0].Seq, results[3].Seq, "numbers follow the order given, not that of the ids")
 	assert.Less(t, results[3].Seq, results[4].Seq)
 }
@@ -96,9 +102,7 @@ func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 	key := plainKey("by broker")
 	key.Tenant = "t"
 	key.IdempotencyKey = "k"
-	outcome, err := b.handle(b.StoredStore, key, nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, key)
 
 	other := parcel("other id")
 	other.Tenant = "t"
@@ -110,7 +114,7 @@ func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 		assert.False(t, r.Conflict)
 		assert.Equal(t, "by broker", r.Envelope.Message.UUID, "the one that came first")
 		assert.Empty(t, r.Envelope.Topic)
-		assert.Equal(t, "t", r.Envelope.Tenant+strings.Repeat("t", 1-len(r.Envelope.Tenant)))
+		assert.Contains(t, []string{"", "t"}, r.Envelope.Tenant)
 		assert.Empty(t, r.Envelope.Message.Payload)
 	}
 
@@ -123,10 +127,14 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 	for _, outcome := range []struct {
 		err  error
 		want inboxstore.Outcome
-	}{{nil, no}, {errUndo, yes}} {
+	}{
+		{err: nil, want: no},
+		{err: errUndo, want: yes},
+	} {
 		id := fmt.Sprint("m", int(outcome.want))
 		staged := make(chan struct{})
 		finish := make(chan struct{})
+
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_ = b.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
@@ -139,7 +147,6 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 		})
 
 		testutil.Receive(t, "the first Accept", staged, patiently)
-
 		answer := ask(func() inboxstore.Outcome {
 			results, err := b.second.AcceptOwn(context.Background(), parcel(id), parcel(id+"+"))
 			if !assert.NoError(t, err) {
@@ -149,10 +156,10 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 			return results[0].Outcome
 		})
 
-		requireBlocked(t, b.bench, 1, answer)
+		requireBlocked(t, b.bench, answer)
+
 		close(finish)
 		assert.Equal(t, outcome.want, testutil.Receive(t, "the second Accept", answer, patiently))
-
 		wg.Wait()
 	}
 }
@@ -161,10 +168,12 @@ func waitForAnOpenAcceptIsBounded(t *testing.T, b *storedBench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Accept(ctx, parcel("a"))
 		require.NoError(t, err)
+
 		_, err = b.second.AcceptOwn(t.Context(), parcel("a"))
 		require.Error(t, err)
 		return nil
 	}))
+
 	b.requireStored(t, inboxstore.Stored{Accepted: 1})
 }
 
@@ -174,6 +183,7 @@ func rollbackLeavesNothingAccepted(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
+
 	b.requireStored(t, inboxstore.Stored{})
 	assert.Equal(t, yes, b.take(t, parcel("a"))[0].Outcome)
 }
@@ -188,13 +198,15 @@ func callersTransactionAccepts(t *testing.T, b *storedBench) {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
 		tx := conn.Native()
+
 		results, err := store.AcceptTx(context.Background(), tx, parcel("given"))
 		require.NoError(t, err)
 		assert.Equal(t, yes, results[0].Outcome)
 
 		results, err = b.Accept(ctx, parcel("given"), parcel("carried"))
 		require.NoError(t, err)
-		assert.Equal(t, []inboxstore.Outcome{no, yes}, []inboxstore.Outcome{results[0].Outcome, results[1].Outcome})
+		assert.Equal(t, no, results[0].Outcome)
+		assert.Equal(t, yes, results[1].Outcome)
 
 		_, err = store.AcceptTx(context.Background(), tx, parcel("refused"), parcel(""))
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
@@ -208,6 +220,7 @@ func ownAcceptWhateverTheContextCarries(t *testing.T, b *storedBench) {
 	require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Accept(ctx, parcel("carried"))
 		require.NoError(t, err)
+
 		_, err = b.AcceptOwn(ctx, parcel("own"))
 		require.NoError(t, err)
 		return errUndo
@@ -253,6 +266,7 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 // and each message must be stored exactly once.
 func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 	rounds := 10
+
 	n := 200
 	if b.SingleWriter {
 		rounds = 3

@@ -19,24 +19,26 @@ import (
 // or processed. The accepted message is processed once.
 func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
-	skip := func() {
-		outcome, err := b.handle(b.second, plainKey("a"), nil)
-		require.NoError(t, err)
-		require.Equal(t, inbox.Duplicate, outcome)
+	requireBrokerDeliveryIsSkipped := func() {
+		t.Helper()
+		b.requireHandled(t, inbox.Duplicate, b.second, plainKey("a"))
 	}
 
-	skip()
+	// The message is pending.
+	requireBrokerDeliveryIsSkipped()
+
+	// The message is running.
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
-	skip()
+	requireBrokerDeliveryIsSkipped()
 
-	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	// The message is processed, but not yet acked.
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
+	requireBrokerDeliveryIsSkipped()
 
-	skip()
 	msg.Ack()
-	skip()
+	requireBrokerDeliveryIsSkipped()
+
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
@@ -47,9 +49,8 @@ func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
-	outcome, err := b.handle(b.second, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+
+	b.requireHandled(t, inbox.Fresh, b.second, keyOf(t, msg))
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -58,12 +59,11 @@ func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 
 func deadMessageMayComeAgain(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
-	messages, closeIt := subscribe(t, b.StoredStore, quick())
+	messages, unsubscribe := subscribe(t, b.StoredStore, quick())
 	b.bury(t, awaitDelivery(t, messages))
-	closeIt()
-	outcome, err := b.handle(b.second, plainKey("a"), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome, "by a broker")
+	unsubscribe()
+
+	b.requireHandled(t, inbox.Fresh, b.second, plainKey("a")) // by a broker
 	b.requireEffects(t, "a")
 }
 
@@ -87,8 +87,8 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	first.Source = "shop"
 	first.Topic = "webhook"
 	b.take(t, first)
-	messages, closeIt := subscribe(t, b.StoredStore, quick())
 
+	messages, unsubscribe := subscribe(t, b.StoredStore, quick())
 	b.bury(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
 
@@ -111,12 +111,10 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	msg := awaitDelivery(t, messages)
 	assert.Equal(t, "fixed", string(msg.Payload))
 
-	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
 
 	msg.Ack()
-	closeIt()
+	unsubscribe()
 
 	if b.SQL {
 		b.requireStored(t, inboxstore.Stored{})
@@ -131,15 +129,14 @@ func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
+
 	_, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error { return errUndo })
 	require.ErrorIs(t, err, errUndo)
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
 
-	outcome, err := b.handle(b.second, plainKey("a"), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	b.requireHandled(t, inbox.Fresh, b.second, plainKey("a"))
 	b.requireEffects(t, "a")
 }
 
@@ -152,8 +149,10 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	first.OrderingKey = "old"
 	first.OccurredAt = time.Now()
 	b.take(t, first)
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.bury(t, awaitDelivery(t, messages))
+
 	last := message.Metadata{"content-type": "text/new"}
 	require.NoError(t, b.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "orders", Metadata: last, Error: "no use"}))
 	letters := b.StoredStore.(DeadLetters)
@@ -176,6 +175,7 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 // A9: the inbox row of an accepted message does not mark it as processed.
 func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
+
 	abandoned, err := b.Abandon(t.Context(), plainKey("a"))
 	require.NoError(t, err)
 	require.True(t, abandoned)
@@ -206,12 +206,13 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	defer held.Nack()
 
 	requireOnePurged(t, b, inboxstore.Retention{Stored: time.Microsecond})
-	n, err := b.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
+	n, err := b.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, purgeLimit)
 	require.NoError(t, err)
 	assert.Zero(t, n)
+
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 
-	n, err = b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 10)
+	n, err = b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, purgeLimit)
 	require.NoError(t, err)
 	assert.Zero(t, n)
 
@@ -226,8 +227,8 @@ func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
 	e := parcel("a")
 	e.IdempotencyKey = "k"
 	b.take(t, e)
-	messages, _ := subscribe(t, b.StoredStore, quick())
 
+	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.done(t, awaitDelivery(t, messages))
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 	require.Equal(t, yes, b.take(t, e)[0].Outcome)
@@ -242,10 +243,11 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 	e := parcel("a")
 	e.IdempotencyKey = "k"
 	b.take(t, e)
+
 	again := parcel("b")
 	again.IdempotencyKey = "k"
-	messages, _ := subscribe(t, b.StoredStore, quick())
 
+	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
 		answer := ask(func() []inboxstore.Outcome {
@@ -270,8 +272,8 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 
 	handle := func(lease time.Duration) inbox.Outcome {
-		msg, lease, closeIt := receiveExpiring(t, b.StoredStore, lease)
-		defer closeIt()
+		msg, lease, unsubscribe := receiveExpiring(t, b.StoredStore, lease)
+		defer unsubscribe()
 		defer msg.Ack()
 
 		outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
@@ -308,6 +310,7 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 // outcome for each.
 func fenceInABatch(t *testing.T, b *storedBench) {
 	b.take(t, parcels(2)...)
+
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
@@ -319,7 +322,8 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 	if store, ok := b.StoredStore.(LeasedStore); ok {
 		// A duplicate would be acked, although the leased handler can still fail.
 		running := plainKey("running")
-		(&leasedBench{b.bench, store}).took(t, running, time.Hour)
+		leased := &leasedBench{bench: b.bench, LeasedStore: store}
+		leased.took(t, running, time.Hour)
 		keys = append(keys, running, running)
 		want = append(want, inbox.InFlight, inbox.InFlight)
 	}
@@ -340,8 +344,8 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 // transaction can still process the message.
 func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
-	messages, _ := subscribe(t, b.StoredStore, quick())
 
+	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
 	for range 2 {
 		_, err := b.handle(b.StoredStore, keyOf(t, msg), func(ctx context.Context) error {
@@ -352,9 +356,8 @@ func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 	}
 
 	b.requireStored(t, inboxstore.Stored{Leased: 1})
-	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -379,8 +382,8 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 		cfg := quick()
 		cfg.Workers = 2
 		cfg.Batch = 10
-		messages, closeIt := subscribe(t, store, cfg)
-		closers = append(closers, closeIt)
+		messages, unsubscribe := subscribe(t, store, cfg)
+		closers = append(closers, unsubscribe)
 
 		for range 2 {
 			handlers.Go(func() {
@@ -414,11 +417,11 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 	b.take(t, all...)
 	b.requireStored(t, inboxstore.Stored{})
 
-	for _, closeIt := range closers {
-		closeIt()
+	for _, unsubscribe := range closers {
+		unsubscribe()
 	}
-
 	handlers.Wait()
+
 	effects := b.effects(t)
 	require.Len(t, effects, n, "lost=%d", n-len(effects))
 

@@ -20,16 +20,18 @@ func TestStored(t *testing.T) {
 			t.Parallel()
 
 			open := d.prepareSuite(t)
-			on := func(wait time.Duration) func(t testing.TB) (store, second storetest.StoredStore) {
+			withLockWait := func(wait time.Duration) func(t testing.TB) (store, second storetest.StoredStore) {
 				return func(t testing.TB) (store, second storetest.StoredStore) {
 					work := open(t)
-					return inboxstore.New(work, inboxstore.LockWait(storetest.LongWait)), inboxstore.New(work, inboxstore.LockWait(wait))
+					store = inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))
+					second = inboxstore.New(work, inboxstore.LockWait(wait))
+					return store, second
 				}
 			}
 
-			h := storetest.StoredHarness{New: on(storetest.LongWait), Features: d.features}
+			h := storetest.StoredHarness{New: withLockWait(storetest.LongWait), Features: d.features}
 			if !d.features.SingleWriter {
-				h.Impatient = on(storetest.ShortWait)
+				h.Impatient = withLockWait(storetest.ShortWait)
 			}
 
 			storetest.Stored(t, h)

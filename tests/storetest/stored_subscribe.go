@@ -19,9 +19,7 @@ import (
 // done handles a message and acks it.
 func (b *storedBench) done(t *testing.T, msg *message.Message) {
 	t.Helper()
-	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
 	msg.Ack()
 }
 
@@ -32,8 +30,8 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	e.IdempotencyKey = "k"
 	e.Message.Metadata = message.Metadata{"k": "v"}
 	b.take(t, e)
-	messages, _ := subscribe(t, b.StoredStore, quick())
 
+	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
 	assert.Equal(t, e.Message.Payload, msg.Payload)
 	assert.Equal(t, e.Message.Metadata, msg.Metadata)
@@ -41,7 +39,7 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	key := keyOf(t, msg)
 	assert.Equal(t, "t", key.Tenant)
 	assert.Equal(t, "k", key.IdempotencyKey)
-	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=", "the receipt is nobody's business")
+	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=", "the lease token is not printed")
 
 	if seer, ok := b.StoredStore.(Seer); ok {
 		seen, err := seer.Seen(t.Context(), key)
@@ -59,23 +57,25 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
 	b.take(t, parcels(3)...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	for range 3 {
 		awaitDelivery(t, messages).Ack()
 	}
 
 	b.requireStored(t, inboxstore.Stored{})
-	outcome, err := b.handle(b.second, plainKey("m-001"), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Duplicate, outcome, "it counts as handled")
+
+	b.requireHandled(t, inbox.Duplicate, b.second, plainKey("m-001")) // it counts as handled
 }
 
 // A nack only delays the message. It never makes the message dead.
 func nackComesAgainAndNeverDies(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	for range 20 {
 		awaitDelivery(t, messages).Nack()
 	}
+
 	b.done(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
@@ -94,12 +94,15 @@ func rowsThatWaitAreRenewed(t *testing.T, b *storedBench) {
 	}
 }
 
+// holds reports whether a subscriber retains a running and a waiting message for several lease durations, while a
+// rival subscriber polls. It leaves the inbox empty.
 func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	b.take(t, parcel("first "+lease.String()), parcel("second "+lease.String()))
+
 	cfg := quick()
 	cfg.Lease = lease
 	cfg.Poll = lease / 10 // on SQLite, constant claims would keep the write lock from the renewals
-	messages, closeIt := subscribe(t, b.StoredStore, cfg)
+	messages, unsubscribe := subscribe(t, b.StoredStore, cfg)
 	first := awaitDelivery(t, messages) // the second message waits for the only worker
 
 	_, err := b.handle(b.StoredStore, keyOf(t, first), func(context.Context) error { return errUndo })
@@ -119,6 +122,7 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	}
 
 	stop()
+
 	left := 2
 	if held {
 		outcome, err := b.handle(b.StoredStore, keyOf(t, first), nil)
@@ -135,13 +139,14 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 		first.Nack()
 	}
 
-	closeIt()
-	messages, closeIt = subscribe(t, b.StoredStore, quick()) // process the remaining messages under a long lease
+	unsubscribe()
+
+	messages, unsubscribe = subscribe(t, b.StoredStore, quick()) // process the remaining messages under a long lease
 	for range left {
 		b.done(t, awaitDelivery(t, messages))
 	}
 
-	closeIt()
+	unsubscribe()
 	b.requireStored(t, inboxstore.Stored{})
 	return held
 }
@@ -158,14 +163,14 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 			all = append(all, e)
 		}
 	}
-
 	b.take(t, all...)
+
 	cfg := quick()
 	cfg.Workers = 4
 	streams := make([]<-chan *message.Message, 2)
-
 	streams[0], _ = subscribe(t, b.StoredStore, cfg)
 	streams[1], _ = subscribe(t, b.second, cfg)
+
 	next := map[byte]int{}
 	for tries := 0; next['x']+next['y'] < 2*perKey; tries++ {
 		var msg *message.Message
@@ -184,9 +189,7 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 			continue
 		}
 
-		outcome, err := b.handle(store, keyOf(t, msg), nil)
-		require.NoError(t, err)
-		require.Equal(t, inbox.Fresh, outcome)
+		b.requireHandled(t, inbox.Fresh, store, keyOf(t, msg))
 
 		next[msg.UUID[0]]++
 		msg.Ack()
@@ -203,8 +206,8 @@ func oldestDueFirst(t *testing.T, b *storedBench) {
 		e.DueAt = now.Add(-time.Duration(age) * time.Hour)
 		all = append(all, e)
 	}
-
 	b.take(t, all...)
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for _, want := range []string{"5", "4", "3", "2", "1"} {
 		msg := awaitDelivery(t, messages)
@@ -218,6 +221,7 @@ func commitWakesTheSubscriber(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.Poll = time.Hour
 	messages, _ := subscribe(t, b.StoredStore, cfg)
+
 	for i := range 3 {
 		b.take(t, parcel(fmt.Sprint(i)))
 		awaitDelivery(t, messages).Ack()
@@ -230,10 +234,13 @@ func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 	b.take(t, parcels(5)...)
 	cfg := quick()
 	cfg.CloseTimeout = patience
-	messages, closeIt := subscribe(t, b.StoredStore, cfg)
+	messages, unsubscribe := subscribe(t, b.StoredStore, cfg)
 	msg := awaitDelivery(t, messages)
-	closed := ask(func() error { closeIt(); return nil })
 
+	closed := ask(func() error {
+		unsubscribe()
+		return nil
+	})
 	testutil.EventuallyNoError(t, "a claim or the release of the waiting messages", func() error {
 		stored, err := b.Stored(context.Background(), consumer)
 		require.NoError(t, err)
@@ -245,10 +252,12 @@ func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 	}, patiently)
 
 	require.NoError(t, msg.Context().Err(), "its handler may go on")
+
 	b.done(t, msg)
 	require.NoError(t, testutil.Receive(t, "Close to return", closed, patiently))
+
 	_, more := <-messages
-	require.False(t, more, "closed, and nothing was handed out")
+	require.False(t, more, "the channel is closed without another delivery")
 	b.requireStored(t, inboxstore.Stored{Accepted: 4})
 	b.requireEffects(t, "m-000")
 }
@@ -257,6 +266,7 @@ func consumersHaveQueuesOfTheirOwn(t *testing.T, b *storedBench) {
 	other := parcel("other")
 	other.Consumer = "audit"
 	b.take(t, other, parcel("mine"))
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	require.Equal(t, "mine", awaitDelivery(t, messages).UUID)
 
@@ -279,12 +289,12 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 	now := parcel("now")
 	now.OccurredAt = time.Now() // sets the due time, however long the insert takes
 	b.take(t, late, soon, now)
-	messages, _ := subscribe(t, b.StoredStore, quick())
 
+	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := awaitDelivery(t, messages)
 	require.Equal(t, "now", msg.UUID)
-
 	msg.Ack()
+
 	msg = awaitDelivery(t, messages)
 	require.Equal(t, "soon", msg.UUID)
 	assert.False(t, time.Now().Before(soon.DueAt))
@@ -314,16 +324,19 @@ func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	retry := failed("retry")
 	retry.OrderingKey = "blocked"
 	b.postpone(t, t.Context(), retry, time.Millisecond)
+
 	cfg := quick()
 	cfg.Workers = 3
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	running := awaitDelivery(t, messages)
+
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET due_at = occurred_at WHERE state = 'accepted'`))
 
 	free := awaitDelivery(t, messages)
 	require.Equal(t, "free", free.UUID)
 
 	b.done(t, free)
+
 	stored, err := b.Stored(t.Context(), consumer)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, stored.Accepted, "the blocked message must not be claimed")

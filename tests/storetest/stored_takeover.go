@@ -19,11 +19,12 @@ import (
 func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	old, _, closeOld := receiveExpiring(t, b.StoredStore, minLease)
+
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
-
 	msg := awaitDelivery(t, messages) // arrives after the first lease has expired
+
 	begin := func(end error, others ...inbox.Key) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			outcomes, err := b.TryBeginBatch(ctx, append([]inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)}, others...))
@@ -40,6 +41,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	// A batch of several rows uses another statement.
 	old.Ack()
 	closeOld() // or it would compete for the next message
+
 	b.take(t, parcel("b"))
 	other := awaitDelivery(t, messages)
 	begin(nil, keyOf(t, other))
@@ -54,25 +56,21 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
+
 	second, _ := subscribe(t, b.second, quick())
 	msg := awaitDelivery(t, second) // arrives after the first lease has expired
 
-	outcome, err := b.handle(b.StoredStore, keyOf(t, old), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.InFlight, outcome)
+	b.requireHandled(t, inbox.InFlight, b.StoredStore, keyOf(t, old))
 
 	dead := inbox.Dead{Consumer: consumer, MessageID: "a", Error: "stale"}
 	require.ErrorIs(t, b.Bury(context.WithoutCancel(old.Context()), dead), inbox.ErrInFlight)
-
 	old.Nack()
-	outcome, err = b.handle(b.second, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
+
+	b.requireHandled(t, inbox.Fresh, b.second, keyOf(t, msg))
 
 	msg.Ack()
-	outcome, err = b.handle(b.StoredStore, keyOf(t, old), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Duplicate, outcome)
+
+	b.requireHandled(t, inbox.Duplicate, b.StoredStore, keyOf(t, old))
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
@@ -90,12 +88,16 @@ func staleLeasedHandlerSendsNothing(t *testing.T, b *storedBench) {
 	cfg.Inbox.Consumer = func(*message.Message) string { return consumer }
 
 	leased := middleware.Leased(b.work, b.StoredStore.(middleware.LeaseStore), cfg)
-	_, err := leased(func(msg *message.Message) ([]*message.Message, error) {
+	handler := leased(func(msg *message.Message) ([]*message.Message, error) {
+		// These statements simulate the other process.
 		b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_messages SET state = 'p'`))
 		b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored
 			SET state = 'processed', finished_at = due_at, receipt = NULL, lease_owner = NULL, lease_until = NULL`))
+
 		return nil, outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "out", nil))
-	})(msg)
+	})
+
+	_, err := handler(msg)
 	assert.ErrorIs(t, err, inbox.ErrLeaseLost)
 
 	stats, err := outbox.Stats(t.Context())

@@ -30,6 +30,7 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 
 	table := b.work.Dialect().Rewrite("inbox_stored")
 	b.do(t, "UPDATE "+table+" SET metadata = 'no JSON' WHERE message_id <> 'behind'")
+
 	operator := b.StoredStore.(waitingLister)
 	_, err = operator.RetryAllNow(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(t, err)
@@ -62,6 +63,7 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
 
+	// An operator can repair the metadata.
 	editor := b.StoredStore.(interface {
 		EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
 	})

@@ -26,6 +26,12 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
+// These are the values of the last argument of an outbox's Complete.
+const (
+	retainRows = true
+	deleteRows = false
+)
+
 // database is a configuration on which the suites run.
 type database struct {
 	name     string
@@ -53,6 +59,7 @@ var (
 	renamed    = dialect.Names{Inbox: "taken", Stored: "kept", Failures: "failed", Outbox: "sent", Version: "taken_version"}
 )
 
+// processed returns a query that counts the inbox rows of processed messages.
 func processed(table string) string {
 	return `SELECT count(*) FROM ` + table + ` WHERE state = 'p'`
 }
@@ -108,7 +115,9 @@ var databases = []database{
 }
 
 // suites lists the configurations that are enabled for this run.
-var suites = slices.DeleteFunc(slices.Clone(databases), func(d database) bool { return d.rare && os.Getenv("WATERMILL_INBOX_FULL") == "" })
+var suites = slices.DeleteFunc(slices.Clone(databases), func(d database) bool {
+	return d.rare && os.Getenv("WATERMILL_INBOX_FULL") == ""
+})
 
 // firstRelease returns a custom dialect copied from the first release. The stores must pass its statements their
 // original arguments, and skip features for which it has no statements.
@@ -135,7 +144,8 @@ func modes() (ways []database) {
 	return ways
 }
 
-// prepareSuite is prepare for a conformance suite. With -short, the suites run once each on SQLite, lib/pq and native pgx.
+// prepareSuite is prepare for a conformance suite. With -short, the suites run once each on SQLite, lib/pq and native
+// pgx.
 func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
 	if !slices.Contains([]string{"sqlite", "pq other names", "pgx native", "pgx native serializable"}, d.name) {
 		testutil.Extended(t)
@@ -225,10 +235,13 @@ func TestInbox(t *testing.T) {
 			t.Parallel()
 
 			open := d.prepareSuite(t)
-			harness := storetest.InboxHarness{Features: d.features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
-				work := open(t)
-				return work, inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))
-			}}
+			harness := storetest.InboxHarness{
+				Features: d.features,
+				New: func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
+					work := open(t)
+					return work, inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))
+				},
+			}
 
 			if !d.features.SingleConnection && !d.features.SingleWriter {
 				harness.Impatient = func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {

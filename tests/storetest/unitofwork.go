@@ -17,38 +17,40 @@ type UnitOfWorkHarness struct {
 // UnitOfWork runs the conformance suite for a unit of work and its driver adapter ([uow.Beginner]).
 // It checks commits, rollbacks, cancellation, savepoints, joined transactions and commit hooks.
 func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
+	singleWriter := h.Features.SingleConnection || h.Features.SingleWriter
+
 	tests := []struct {
 		name string
-		when bool
 		run  func(*testing.T, *bench)
+		omit bool // the subtest does not apply to this store
 	}{
-		{"A3_CommitsWhatReturnedNil", true, commits},
-		{"A3_NothingIsVisibleBeforeTheCommit", !h.Features.SingleConnection && !h.Features.SingleWriter, invisible},
-		{"A5_RollsBackOnError", true, rollsBackOnError},
-		{"A5_RollsBackOnPanicWhichGoesOn", true, rollsBackOnPanic},
-		{"A5_RollsBackOnGoexit", true, rollsBackOnGoexit},
-		{"A5_RollsBackWhenTheContextEnds", true, rollsBackOnContext},
-		{"A5_FailedStatementThatIsLetPass", h.Features.SQL, failureLetPass},
-		{"A5_ContextThatEndsAtAnyMoment", true, contextAtAnyMoment},
-		{"A5_ContextThatEndsDuringAStatement", h.Features.LockTimeout, contextDuringStatement},
-		{"A16_NestedIsASavepoint", true, nested},
-		{"A16_NestedFailureOfSQLIsUndone", h.Features.SQL, nestedStatementFails},
-		{"A16_SavepointThatCannotBeRestored", h.Features.SQL, lostSavepoint},
-		{"A16_JoinNeverCommits", h.Features.SQL, joinNeverCommits},
-		{"A16_JoinUndoesOnlyItsOwn", h.Features.SQL, joinUndoesItsOwn},
-		{"A16_JoinedTransactionThatCannotBeRestored", h.Features.SQL, lostJoin},
-		{"A16_JoinRefusesForeignTypes", true, joinRefuses},
-		{"A9_FunctionEndsTheTransaction", true, functionEnds},
-		{"A9_OutcomeIsAskedWithoutATransaction", true, askedOutside},
-		{"C9_AfterCommitRunsAfterTheCommit", true, afterCommit},
-		{"C9_AfterCommitNotAfterARollback", true, afterRollback},
-		{"C9_AfterCommitFollowsItsSavepoint", true, afterSavepoint},
-		{"C9_AfterCommitWithoutATransactionOfOurs", true, afterNothing},
-		{"D4_NothingIsOpenAfterManyAtOnce", true, manyUnits},
+		{name: "A3_CommitsWhatReturnedNil", run: commits},
+		{name: "A3_NothingIsVisibleBeforeTheCommit", run: invisible, omit: singleWriter},
+		{name: "A5_RollsBackOnError", run: rollsBackOnError},
+		{name: "A5_RollsBackOnPanicWhichGoesOn", run: rollsBackOnPanic},
+		{name: "A5_RollsBackOnGoexit", run: rollsBackOnGoexit},
+		{name: "A5_RollsBackWhenTheContextEnds", run: rollsBackOnContext},
+		{name: "A5_FailedStatementThatIsLetPass", run: failureLetPass, omit: !h.Features.SQL},
+		{name: "A5_ContextThatEndsAtAnyMoment", run: contextAtAnyMoment},
+		{name: "A5_ContextThatEndsDuringAStatement", run: contextDuringStatement, omit: !h.Features.LockTimeout},
+		{name: "A16_NestedIsASavepoint", run: nested},
+		{name: "A16_NestedFailureOfSQLIsUndone", run: nestedStatementFails, omit: !h.Features.SQL},
+		{name: "A16_SavepointThatCannotBeRestored", run: lostSavepoint, omit: !h.Features.SQL},
+		{name: "A16_JoinNeverCommits", run: joinNeverCommits, omit: !h.Features.SQL},
+		{name: "A16_JoinUndoesOnlyItsOwn", run: joinUndoesItsOwn, omit: !h.Features.SQL},
+		{name: "A16_JoinedTransactionThatCannotBeRestored", run: lostJoin, omit: !h.Features.SQL},
+		{name: "A16_JoinRefusesForeignTypes", run: joinRefuses},
+		{name: "A9_FunctionEndsTheTransaction", run: functionEnds},
+		{name: "A9_OutcomeIsAskedWithoutATransaction", run: askedOutside},
+		{name: "C9_AfterCommitRunsAfterTheCommit", run: afterCommit},
+		{name: "C9_AfterCommitNotAfterARollback", run: afterRollback},
+		{name: "C9_AfterCommitFollowsItsSavepoint", run: afterSavepoint},
+		{name: "C9_AfterCommitWithoutATransactionOfOurs", run: afterNothing},
+		{name: "D4_NothingIsOpenAfterManyAtOnce", run: manyUnits},
 	}
 
 	for _, test := range tests {
-		if test.when {
+		if !test.omit {
 			t.Run(test.name, func(t *testing.T) { test.run(t, newBench(t, h.New(t), h.Features)) })
 		}
 	}

@@ -20,6 +20,7 @@ func commits(t *testing.T, b *bench) {
 	require.NoError(t, b.work.Do(t.Context(), b.leave("one", nil)))
 	require.NoError(t, b.work.Do(t.Context(), b.leave("two", nil)))
 	b.requireEffects(t, "one", "two")
+
 	_, err := b.work.Conn(t.Context())
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 }
@@ -30,6 +31,7 @@ func invisible(t *testing.T, b *bench) {
 		b.requireEffects(t)
 		return nil
 	}))
+
 	b.requireEffects(t, "m")
 }
 
@@ -86,47 +88,53 @@ func rollsBackOnGoexit(t *testing.T, b *bench) {
 
 // After cancellation, Do returns the context's error, not an error about an ended transaction.
 func rollsBackOnContext(t *testing.T, b *bench) {
-	for _, result := range []error{nil, errPlanned} {
-		ctx, cancel := context.WithCancel(t.Context())
-		err := b.work.Do(ctx, func(ctx context.Context) error {
-			require.NoError(t, b.effect(ctx, "m"))
-			cancel()
-			<-time.After(moment) // a transaction tied to ctx would be rolled back during this wait
-			require.NoError(t, b.effect(context.WithoutCancel(ctx), "m"))
-			return result
-		})
-		require.ErrorIs(t, err, context.Canceled)
+	t.Run("canceled during the callback", func(t *testing.T) {
+		for _, result := range []error{nil, errPlanned} {
+			ctx, cancel := context.WithCancel(t.Context())
+			err := b.work.Do(ctx, func(ctx context.Context) error {
+				require.NoError(t, b.effect(ctx, "m"))
+				cancel()
+				<-time.After(moment) // a transaction tied to ctx would be rolled back during this wait
+				require.NoError(t, b.effect(context.WithoutCancel(ctx), "m"))
+				return result
+			})
+			require.ErrorIs(t, err, context.Canceled)
 
-		if result != nil {
-			require.ErrorIs(t, err, result)
-		}
-
-		require.NotErrorIs(t, err, uow.ErrEnded)
-	}
-
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-
-	err := b.work.Do(ctx, func(context.Context) error {
-		t.Error("the context had ended before")
-		return nil
-	})
-	require.ErrorIs(t, err, context.Canceled)
-
-	written := false
-	for limit := moment; !written; limit *= 4 { // on a slow machine, the timeout may expire before the write
-		ctx, cancel = context.WithTimeout(t.Context(), limit)
-		err = b.work.Do(ctx, func(ctx context.Context) error {
-			if err := b.effect(ctx, "m"); err != nil {
-				return err
+			if result != nil {
+				require.ErrorIs(t, err, result)
 			}
-			written = true
-			<-ctx.Done()
+
+			require.NotErrorIs(t, err, uow.ErrEnded)
+		}
+	})
+
+	t.Run("canceled before the call", func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+
+		err := b.work.Do(ctx, func(context.Context) error {
+			t.Error("the context had ended before")
 			return nil
 		})
-		cancel()
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-	}
+		require.ErrorIs(t, err, context.Canceled)
+	})
+
+	t.Run("timed out during the callback", func(t *testing.T) {
+		written := false
+		for limit := moment; !written; limit *= 4 { // on a slow machine, the timeout may expire before the write
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			err := b.work.Do(ctx, func(ctx context.Context) error {
+				if err := b.effect(ctx, "m"); err != nil {
+					return err
+				}
+				written = true
+				<-ctx.Done()
+				return nil
+			})
+			cancel()
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		}
+	})
 
 	b.requireEffects(t)
 }
@@ -135,10 +143,12 @@ func rollsBackOnContext(t *testing.T, b *bench) {
 // nil, or it is rolled back and Do returns the context's error. The outcome may be unknown only if
 // the server does not respond to COMMIT for several seconds.
 func contextAtAnyMoment(t *testing.T, b *bench) {
-	const runs = 100
-	var all sync.WaitGroup
-	const silence = 4 * time.Second // minimum time before Do may report an unknown outcome
+	const (
+		runs    = 100
+		silence = 4 * time.Second // minimum time before Do may report an unknown outcome
+	)
 
+	var all sync.WaitGroup
 	committed := make([]bool, runs)
 	unknown := make([]bool, runs)
 	slots := make(chan struct{}, 4)
@@ -172,8 +182,8 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 			}
 		})
 	}
-
 	all.Wait()
+
 	want := map[string]int{}
 	effects := b.effects(t)
 	for i := range runs {
@@ -202,6 +212,7 @@ func contextDuringStatement(t *testing.T, b *bench) {
 		_, err := query[string](ctx, b.work, `SELECT pg_sleep(60)::text`)
 		return err
 	})
+
 	require.ErrorIs(t, err, context.Canceled)
 	require.Less(t, time.Since(start), time.Minute, "the statement went on to its end")
 	b.requireEffects(t)
@@ -217,12 +228,17 @@ func functionEnds(t *testing.T, b *bench) {
 		want      []error // nil: no error at all
 		committed bool
 	}{
-		{"committed, nobody knows", true, nil, nil, []error{uow.ErrEnded}, false},
-		{"committed", true, answers(true, nil), nil, nil, true},
-		{"committed and failed", true, answers(true, nil), errPlanned, []error{errPlanned}, true},
-		{"rolled back", false, answers(false, nil), nil, []error{uow.ErrEnded}, false},
-		{"rolled back and failed", false, answers(false, nil), errPlanned, []error{errPlanned, uow.ErrEnded}, false},
-		{"no answer", true, answers(true, unsure), nil, []error{unsure, uow.ErrEnded}, false},
+		{name: "committed, nobody knows", commit: true, want: []error{uow.ErrEnded}},
+		{name: "committed", commit: true, confirm: confirmCommitted, committed: true},
+		{name: "committed and failed", commit: true, confirm: confirmCommitted, result: errPlanned, want: []error{errPlanned}, committed: true},
+		{name: "rolled back", confirm: confirmRolledBack, want: []error{uow.ErrEnded}},
+		{name: "rolled back and failed", confirm: confirmRolledBack, result: errPlanned, want: []error{errPlanned, uow.ErrEnded}},
+		{
+			name:    "no answer",
+			commit:  true,
+			confirm: func(context.Context) (bool, error) { return true, unsure },
+			want:    []error{unsure, uow.ErrEnded},
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var ended []bool
@@ -257,14 +273,15 @@ func functionEnds(t *testing.T, b *bench) {
 	}
 }
 
-func answers(committed bool, err error) func(context.Context) (bool, error) {
-	return func(context.Context) (bool, error) { return committed, err }
-}
+// confirmCommitted and confirmRolledBack are callbacks for [uow.Confirm].
+func confirmCommitted(context.Context) (bool, error)  { return true, nil }
+func confirmRolledBack(context.Context) (bool, error) { return false, nil }
 
 // The Confirm callback runs outside any transaction, with a context that is not canceled.
 func askedOutside(t *testing.T, b *bench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := false
+
 	err := b.work.Do(ctx, func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
@@ -279,10 +296,12 @@ func askedOutside(t *testing.T, b *bench) {
 			return false, b.work.Do(ctx, b.leave("asked", nil))
 		})
 	})
+
 	require.True(t, asked)
 	require.ErrorIs(t, err, uow.ErrEnded)
 	b.requireEffects(t, "asked")
-	require.ErrorIs(t, uow.Confirm(t.Context(), answers(true, nil)), uow.ErrNoTransaction)
+
+	require.ErrorIs(t, uow.Confirm(t.Context(), confirmCommitted), uow.ErrNoTransaction)
 }
 
 func manyUnits(t *testing.T, b *bench) {

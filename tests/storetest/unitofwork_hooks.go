@@ -38,6 +38,7 @@ func afterRollback(t *testing.T, b *bench) {
 
 	_ = b.work.Do(t.Context(), func(ctx context.Context) error { register(ctx); return errPlanned })
 	require.Equal(t, []bool{false}, ended)
+
 	require.Panics(t, func() {
 		_ = b.work.Do(t.Context(), func(ctx context.Context) error { register(ctx); panic("planned") })
 	})
@@ -67,7 +68,8 @@ func afterSavepoint(t *testing.T, b *bench) {
 			return errPlanned
 		}))
 
-		require.Equal(t, []string{"undone with it", "undone"}, ended, "told at once: what it did is gone already")
+		require.Equal(t, []string{"undone with it", "undone"}, ended, "the hooks run when the savepoint is rolled back")
+
 		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error { note(ctx, "inner"); return nil }))
 		note(ctx, "after")
 		return nil
@@ -77,7 +79,7 @@ func afterSavepoint(t *testing.T, b *bench) {
 }
 
 func afterNothing(t *testing.T, b *bench) {
-	never := func() { t.Error("nobody can know when") }
+	never := func() { t.Error("the hook ran without a transaction of this unit of work") }
 	require.ErrorIs(t, uow.AfterCommit(t.Context(), never), uow.ErrNoTransaction)
 
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -89,7 +91,7 @@ func afterNothing(t *testing.T, b *bench) {
 		return
 	}
 
-	require.NoError(t, b.joined(t, nil, func(_ context.Context, join func(func(context.Context) error) error) {
+	require.NoError(t, b.joined(t, nil, func(_ context.Context, join joinFunc) {
 		require.NoError(t, join(func(ctx context.Context) error {
 			require.ErrorIs(t, uow.AfterCommit(ctx, never), uow.ErrJoined)
 			return nil

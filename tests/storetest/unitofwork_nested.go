@@ -11,93 +11,105 @@ import (
 
 // A nested Do uses a savepoint, as when one service calls another and both use the unit of work.
 func nested(t *testing.T, b *bench) {
-	outer := func(inner func(ctx context.Context) error, result error) func() error {
-		return func() error {
-			return b.work.Do(t.Context(), func(ctx context.Context) error {
+	for _, test := range []struct {
+		name        string
+		inner       func(t *testing.T, ctx context.Context) error // runs between the effects "before" and "after"
+		outerError  error
+		wantError   error
+		wantEffects []string
+	}{
+		{
+			name:        "inner ok",
+			inner:       func(_ *testing.T, ctx context.Context) error { return b.work.Do(ctx, b.leave("inner", nil)) },
+			wantEffects: []string{"before", "inner", "after"},
+		},
+		{
+			name:       "inner ok, outer fails",
+			inner:      func(_ *testing.T, ctx context.Context) error { return b.work.Do(ctx, b.leave("inner", nil)) },
+			outerError: errPlanned,
+			wantError:  errPlanned,
+		},
+		{
+			name: "inner error swallowed",
+			inner: func(t *testing.T, ctx context.Context) error {
+				require.Equal(t, errPlanned, b.work.Do(ctx, b.leave("inner", errPlanned)))
+				return nil
+			},
+			wantEffects: []string{"before", "after"},
+		},
+		{
+			name: "inner error returned",
+			inner: func(_ *testing.T, ctx context.Context) error {
+				return b.work.Do(ctx, b.leave("inner", errPlanned))
+			},
+			wantError: errPlanned,
+		},
+		{
+			name: "inner panic recovered",
+			inner: func(t *testing.T, ctx context.Context) error {
+				require.PanicsWithValue(t, "planned", func() {
+					_ = b.work.Do(ctx, func(ctx context.Context) error {
+						require.NoError(t, b.effect(ctx, "inner"))
+						panic("planned")
+					})
+				})
+				return nil
+			},
+			wantEffects: []string{"before", "after"},
+		},
+		{
+			name: "inner context ends",
+			inner: func(t *testing.T, ctx context.Context) error {
+				inner, cancel := context.WithCancel(ctx)
+				err := b.work.Do(inner, func(ctx context.Context) error {
+					require.NoError(t, b.effect(ctx, "inner"))
+					cancel()
+					return nil
+				})
+				require.ErrorIs(t, err, context.Canceled)
+				return nil
+			},
+			wantEffects: []string{"before", "after"},
+		},
+		{
+			name: "innermost undone",
+			inner: func(t *testing.T, ctx context.Context) error {
+				return b.work.Do(ctx, func(ctx context.Context) error {
+					require.Error(t, b.work.Do(ctx, b.leave("innermost", errPlanned)))
+					require.NoError(t, b.work.Do(ctx, b.leave("sibling", nil)))
+					return b.effect(ctx, "inner")
+				})
+			},
+			wantEffects: []string{"before", "sibling", "inner", "after"},
+		},
+		{
+			name: "innermost kept, inner undone",
+			inner: func(t *testing.T, ctx context.Context) error {
+				require.Error(t, b.work.Do(ctx, func(ctx context.Context) error {
+					require.NoError(t, b.work.Do(ctx, b.leave("innermost", nil)))
+					return errPlanned
+				}))
+				return nil
+			},
+			wantEffects: []string{"before", "after"},
+		},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			b.forgetEffects(t)
+
+			err := b.work.Do(t.Context(), func(ctx context.Context) error {
 				require.NoError(t, b.effect(ctx, "before"))
-				if err := inner(ctx); err != nil {
+				if err := test.inner(t, ctx); err != nil {
 					return err
 				}
 				require.NoError(t, b.effect(ctx, "after"))
-				return result
+				return test.outerError
 			})
-		}
+
+			require.ErrorIs(t, err, test.wantError)
+			b.requireEffects(t, test.wantEffects...)
+		})
 	}
-
-	b.requireRun(t, "inner ok", outer(func(ctx context.Context) error {
-		return b.work.Do(ctx, b.leave("inner", nil))
-	}, nil), nil, "before", "inner", "after")
-	b.requireRun(t, "inner ok, outer fails", outer(func(ctx context.Context) error {
-		return b.work.Do(ctx, b.leave("inner", nil))
-	}, errPlanned), errPlanned)
-
-	b.requireRun(t, "inner error swallowed", outer(func(ctx context.Context) error {
-		require.Equal(t, errPlanned, b.work.Do(ctx, b.leave("inner", errPlanned)))
-		return nil
-	}, nil), nil, "before", "after")
-
-	b.requireRun(t, "inner error returned", outer(func(ctx context.Context) error {
-		return b.work.Do(ctx, b.leave("inner", errPlanned))
-	}, nil), errPlanned)
-
-	b.requireRun(t, "inner panic recovered", outer(func(ctx context.Context) error {
-		require.PanicsWithValue(t, "planned", func() {
-			_ = b.work.Do(ctx, func(ctx context.Context) error {
-				require.NoError(t, b.effect(ctx, "inner"))
-				panic("planned")
-			})
-		})
-		return nil
-	}, nil), nil, "before", "after")
-
-	b.requireRun(t, "inner context ends", outer(func(ctx context.Context) error {
-		inner, cancel := context.WithCancel(ctx)
-		err := b.work.Do(inner, func(ctx context.Context) error {
-			require.NoError(t, b.effect(ctx, "inner"))
-			cancel()
-			return nil
-		})
-		require.ErrorIs(t, err, context.Canceled)
-		return nil
-	}, nil), nil, "before", "after")
-
-	b.requireRun(t, "innermost undone", outer(func(ctx context.Context) error {
-		return b.work.Do(ctx, func(ctx context.Context) error {
-			require.Error(t, b.work.Do(ctx, b.leave("innermost", errPlanned)))
-			require.NoError(t, b.work.Do(ctx, b.leave("sibling", nil)))
-			return b.effect(ctx, "inner")
-		})
-	}, nil), nil, "before", "sibling", "inner", "after")
-
-	b.requireRun(t, "innermost kept, inner undone", outer(func(ctx context.Context) error {
-		require.Error(t, b.work.Do(ctx, func(ctx context.Context) error {
-			require.NoError(t, b.work.Do(ctx, b.leave("innermost", nil)))
-			return errPlanned
-		}))
-		return nil
-	}, nil), nil, "before", "after")
-}
-
-// requireRun clears the recorded effects, runs fn in a subtest, and checks its error and its
-// committed effects.
-func (b *bench) requireRun(t *testing.T, name string, fn func() error, want error, effects ...string) {
-	t.Helper()
-
-	t.Run(name, func(t *testing.T) {
-		if b.SQL {
-			b.do(t, `DELETE FROM storetest_effects`)
-		} else {
-			b.done = nil
-		}
-
-		if err := fn(); want != nil {
-			require.ErrorIs(t, err, want)
-		} else {
-			require.NoError(t, err)
-		}
-
-		b.requireEffects(t, effects...)
-	})
 }
 
 func nestedStatementFails(t *testing.T, b *bench) {
@@ -136,13 +148,17 @@ func lostSavepoint(t *testing.T, b *bench) {
 		require.ErrorIs(t, inner, uow.ErrRollbackOnly)
 		return nil // ignore the error; Do must still roll back everything
 	})
+
 	require.ErrorIs(t, err, uow.ErrRollbackOnly)
 	b.requireEffects(t)
 }
 
+// A joinFunc runs a function in the owner's transaction through [uow.UnitOfWork.Join].
+type joinFunc func(func(context.Context) error) error
+
 // joined starts a transaction as its owner and calls fn with a function that joins it. The owner
 // then commits if result is nil, and rolls back otherwise.
-func (b *bench) joined(t *testing.T, result error, fn func(ctx context.Context, join func(func(context.Context) error) error)) error {
+func (b *bench) joined(t *testing.T, result error, fn func(ctx context.Context, join joinFunc)) error {
 	return b.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
@@ -154,7 +170,7 @@ func (b *bench) joined(t *testing.T, result error, fn func(ctx context.Context, 
 }
 
 func joinNeverCommits(t *testing.T, b *bench) {
-	work := func(ctx context.Context, join func(func(context.Context) error) error) {
+	work := func(ctx context.Context, join joinFunc) {
 		require.NoError(t, join(b.leave("joined", nil)))
 		if !b.SingleConnection && !b.SingleWriter {
 			b.requireEffects(t)
@@ -164,12 +180,13 @@ func joinNeverCommits(t *testing.T, b *bench) {
 
 	require.ErrorIs(t, b.joined(t, errPlanned, work), errPlanned)
 	b.requireEffects(t)
+
 	require.NoError(t, b.joined(t, nil, work))
 	b.requireEffects(t, "owner", "joined")
 }
 
 func joinUndoesItsOwn(t *testing.T, b *bench) {
-	require.NoError(t, b.joined(t, nil, func(ctx context.Context, join func(func(context.Context) error) error) {
+	require.NoError(t, b.joined(t, nil, func(ctx context.Context, join joinFunc) {
 		require.NoError(t, b.effect(ctx, "owner"))
 		require.Equal(t, errPlanned, join(b.leave("failed", errPlanned)))
 
@@ -192,15 +209,17 @@ func joinUndoesItsOwn(t *testing.T, b *bench) {
 // If the joined work cannot be rolled back to its savepoint, the whole transaction must be rolled
 // back. Otherwise the owner could ignore the error and commit that work.
 func lostJoin(t *testing.T, b *bench) {
-	err := b.joined(t, nil, func(ctx context.Context, join func(func(context.Context) error) error) {
+	err := b.joined(t, nil, func(ctx context.Context, join joinFunc) {
 		require.NoError(t, b.effect(ctx, "owner"))
 		require.NoError(t, b.mark(ctx))
+
 		require.ErrorIs(t, join(func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "joined"))
 			require.NoError(t, b.loseSavepoint(ctx))
 			return errPlanned
 		}), uow.ErrRollbackOnly)
 	})
+
 	require.ErrorIs(t, err, uow.ErrEnded)
 	b.requireEffects(t)
 }
