@@ -15,7 +15,13 @@ import (
 
 func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
-		Consumer: consumer, MessageID: "m", Topic: "orders", Payload: []byte("{rate}"), Metadata: map[string]string{"k": "v"}, Error: "no rate", Attempts: 3,
+		Consumer:  consumer,
+		MessageID: "m",
+		Topic:     "orders",
+		Payload:   []byte("{rate}"),
+		Metadata:  map[string]string{"k": "v"},
+		Error:     "no rate",
+		Attempts:  3,
 	}))
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -89,11 +95,20 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 
 func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 	for _, text := range []string{"first", "second"} {
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "auditing", MessageID: "m", Payload: []byte(text), Error: "no rate", Attempts: 1}))
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+			Consumer:  "auditing",
+			MessageID: "m",
+			Payload:   []byte(text),
+			Error:     "no rate",
+			Attempts:  1,
+		}))
 		rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 
-		changed, err := store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{Metadata: map[string]string{"by": "hand"}, By: "ann"})
+		changed, err := store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{
+			Metadata: map[string]string{"by": "hand"},
+			By:       "ann",
+		})
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
 
@@ -115,7 +130,10 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 			require.NoError(t, s.Close())
 
 			testutil.EventuallyNoError(t, "the purge of all rows but the original", func() error {
-				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, purgeLimit)
+				_, err := store.Purge(t.Context(), inboxstore.Retention{
+					Processed: time.Microsecond,
+					Stored:    time.Microsecond,
+				}, purgeLimit)
 				require.NoError(t, err)
 
 				return checkFindings(t, store, "m", func(found []inbox.Finding) bool { return len(found) == 1 })
@@ -147,7 +165,8 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 		}, retryAfter(time.Hour))
 		require.NoError(t, err)
 
-		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "retrying in consumer "+name+" (#N), next attempt due at T; failed once: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name},
+			"retrying in consumer "+name+" (#N), next attempt due at T; failed once: no rate")
 
 		s, ok := store.(*inboxstore.Store)
 		if !ok {
@@ -179,7 +198,11 @@ func delayedMessageIsPublishedNow(t *testing.T, store FindingOutbox) {
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: 3, Changed: 1}, changed)
 
-	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 10, Lease: time.Minute})
+	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{
+		Owner: "forwarder",
+		Limit: 10,
+		Lease: time.Minute,
+	})
 	require.NoError(t, err)
 	require.Len(t, claimed, 2)
 
@@ -196,14 +219,22 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 
 	claim := func() outboxstore.Claimed {
 		t.Helper()
-		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
+		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{
+			Owner: "forwarder",
+			Limit: 1,
+			Lease: time.Minute,
+		})
 		require.NoError(t, err)
 		require.Len(t, claimed, 1)
 		return claimed[0]
 	}
 
 	for _, payload := range []string{"one", "two"} {
-		_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claim().Lease, Error: "too large", Allowed: 1}})
+		_, err = store.Reject(t.Context(), []outboxstore.Rejection{{
+			Lease:   claim().Lease,
+			Error:   "too large",
+			Allowed: 1,
+		}})
 		require.NoError(t, err)
 		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Dead})
 		require.NoError(t, err)
@@ -255,7 +286,8 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 	t.Run("an edit cannot exceed the size limits", func(t *testing.T) {
 		half := strings.Repeat("x", outboxstore.MaxMetadata/2)
 		for _, large := range []inbox.Edit{
-			{Payload: make([]byte, outboxstore.DefaultMaxPayload+1), By: "ann"}, {Metadata: map[string]string{"a": half, "b": half}, By: "ann"},
+			{Payload: make([]byte, outboxstore.DefaultMaxPayload+1), By: "ann"},
+			{Metadata: map[string]string{"a": half, "b": half}, By: "ann"},
 		} {
 			_, err = store.Edit(t.Context(), found[0].Seq, large)
 			require.ErrorIs(t, err, outboxstore.ErrInvalid)

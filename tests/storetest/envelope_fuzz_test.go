@@ -32,8 +32,15 @@ func FuzzD6_Envelope(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, topic, id, tenant, key, lane, name, text string, payload []byte, occurred int64) {
 		sent := outboxstore.Envelope{
-			Topic: topic, Message: message.NewMessage(id, payload), Tenant: tenant, IdempotencyKey: key, OrderingKey: lane,
-			ContentType: name, Source: text, OccurredAt: time.UnixMicro(occurred).UTC(), DueAt: time.UnixMicro(1).UTC(),
+			Topic:          topic,
+			Message:        message.NewMessage(id, payload),
+			Tenant:         tenant,
+			IdempotencyKey: key,
+			OrderingKey:    lane,
+			ContentType:    name,
+			Source:         text,
+			OccurredAt:     time.UnixMicro(occurred).UTC(),
+			DueAt:          time.UnixMicro(1).UTC(),
 		}
 		sent.Message.Metadata.Set(name, text)
 

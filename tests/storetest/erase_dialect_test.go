@@ -37,7 +37,12 @@ func TestF5_EarlierDialectStillFindsAndErases(t *testing.T) {
 
 	store := inboxstore.New(database{driver: "sqlite", dialect: earlier}.prepare(t)(t))
 	for id, erasure := range map[string]inbox.Erasure{"a": {Tenant: "acme"}, "b": {MessageID: "b"}} {
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: id, Tenant: "acme", Error: "failed"}))
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+			Consumer:  "billing",
+			MessageID: id,
+			Tenant:    "acme",
+			Error:     "failed",
+		}))
 
 		result, err := store.Erase(t.Context(), erasure)
 		require.NoError(t, err)

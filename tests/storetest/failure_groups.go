@@ -25,7 +25,8 @@ func summary(t *testing.T, found inbox.Failures, err error) (lines []string) {
 		require.WithinDuration(t, time.Now(), g.First, 2*time.Hour)
 		require.WithinDuration(t, time.Now(), g.Last, 2*time.Hour)
 		require.False(t, g.Last.Before(g.First))
-		lines = append(lines, fmt.Sprintf("%s%s: %s: %d dead, %d failing, last %s", g.Consumer, g.Topic, g.Error, g.Dead, g.Failing, g.MessageID))
+		lines = append(lines, fmt.Sprintf("%s%s: %s: %d dead, %d failing, last %s", g.Consumer, g.Topic, g.Error,
+			g.Dead, g.Failing, g.MessageID))
 	}
 
 	return lines
@@ -46,19 +47,27 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 	}
 
 	for i := range 3 {
-		bury(inbox.Dead{Consumer: "billing", MessageID: fmt.Sprint("a", i), Error: fmt.Sprintf("order %d: rate is missing\nat billing.go:17", i)})
+		bury(inbox.Dead{
+			Consumer:  "billing",
+			MessageID: fmt.Sprint("a", i),
+			Error:     fmt.Sprintf("order %d: rate is missing\nat billing.go:17", i),
+		})
 	}
 	bury(inbox.Dead{Consumer: "billing", MessageID: "b", Error: "no customer 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1"})
 	bury(inbox.Dead{Consumer: "mailing", MessageID: "a0", Error: "order 7: rate is missing"})
 
 	_, _, err := store.Postpone(t.Context(), inbox.Postponed{
-		Key: inbox.Key{Consumer: "billing", MessageID: "c"}, UUID: "c", Topic: "payments", Error: "order 12: rate is missing",
+		Key:   inbox.Key{Consumer: "billing", MessageID: "c"},
+		UUID:  "c",
+		Topic: "payments",
+		Error: "order 12: rate is missing",
 	}, retryAfter(time.Hour))
 	require.NoError(t, err)
 
 	found, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{})
 	require.Equal(t, []string{
-		"billing: order #: rate is missing: 3 dead, 1 failing, last c", "mailing: order #: rate is missing: 1 dead, 0 failing, last a0",
+		"billing: order #: rate is missing: 3 dead, 1 failing, last c",
+		"mailing: order #: rate is missing: 1 dead, 0 failing, last a0",
 		"billing: no customer #: 1 dead, 0 failing, last b",
 	}, summary(t, found, err))
 
@@ -69,8 +78,13 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 	group := found.Groups[0].Error
 
 	t.Run("groups are filtered", func(t *testing.T) {
-		found, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Topic: "orders", Group: group})
-		require.Equal(t, []string{"billing: order #: rate is missing: 3 dead, 0 failing, last a2"}, summary(t, found, err))
+		found, err := store.FailureGroups(t.Context(), inboxstore.DeadFilter{
+			Consumer: "billing",
+			Topic:    "orders",
+			Group:    group,
+		})
+		require.Equal(t, []string{"billing: order #: rate is missing: 3 dead, 0 failing, last a2"},
+			summary(t, found, err))
 
 		found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Age: time.Hour})
 		require.Empty(t, summary(t, found, err))
@@ -91,7 +105,12 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 		require.NoError(t, err)
 		require.Len(t, rows, 2)
 
-		rows, err = store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2, After: rows[1].Seq})
+		rows, err = store.ListDead(t.Context(), inboxstore.DeadFilter{
+			Consumer: "billing",
+			Group:    group,
+			Limit:    2,
+			After:    rows[1].Seq,
+		})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)
 	})
@@ -124,11 +143,20 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 
 		_, err := store.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
-		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
+		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{
+			Owner: "forwarder",
+			Limit: 1,
+			Lease: time.Minute,
+		})
 		require.NoError(t, err)
 
 		_, err = store.Reject(t.Context(), []outboxstore.Rejection{
-			{Lease: claimed[0].Lease, Error: fmt.Sprintf("504 no exchange %d", i), Allowed: 1 + i/2, Delay: 3 * time.Hour},
+			{
+				Lease:   claimed[0].Lease,
+				Error:   fmt.Sprintf("504 no exchange %d", i),
+				Allowed: 1 + i/2,
+				Delay:   3 * time.Hour,
+			},
 		})
 		require.NoError(t, err)
 	}
@@ -140,7 +168,11 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 	claim := outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute}
 	claimed, err := store.Claim(t.Context(), claim)
 	require.NoError(t, err)
-	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "504 no exchange 4", Allowed: 2}})
+	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{
+		Lease:   claimed[0].Lease,
+		Error:   "504 no exchange 4",
+		Allowed: 2,
+	}})
 	require.NoError(t, err)
 
 	claimed, err = store.Claim(t.Context(), claim)

@@ -102,7 +102,9 @@ func newBench(t *testing.T, work *uow.UnitOfWork, f Features) *bench {
 // do runs one statement in a new transaction.
 func (b *bench) do(t *testing.T, statement string) {
 	t.Helper()
-	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error { return b.exec(ctx, statement) }), statement)
+	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
+		return b.exec(ctx, statement)
+	}), statement)
 }
 
 // exec runs one statement in the transaction carried by ctx.

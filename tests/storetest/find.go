@@ -153,7 +153,9 @@ func checkFindings(t *testing.T, store Finder, messageID string, condition func(
 // awaitFindings waits until the findings for a message ID satisfy the condition.
 func awaitFindings(t *testing.T, what string, store Finder, messageID string, condition func([]inbox.Finding) bool) {
 	t.Helper()
-	testutil.EventuallyNoError(t, what, func() error { return checkFindings(t, store, messageID, condition) }, patiently)
+	testutil.EventuallyNoError(t, what, func() error {
+		return checkFindings(t, store, messageID, condition)
+	}, patiently)
 }
 
 func inboxTellsEveryState(t *testing.T, store FindingInbox) {
@@ -198,7 +200,13 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 
 	bury := func(t *testing.T, key inbox.Key) {
 		t.Helper()
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Topic: "orders", Error: "no rate", Attempts: 3}))
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+			Consumer:  key.Consumer,
+			MessageID: key.MessageID,
+			Topic:     "orders",
+			Error:     "no rate",
+			Attempts:  3,
+		}))
 	}
 
 	t.Run("unknown", func(t *testing.T) {
@@ -207,7 +215,8 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 
 	t.Run("processed", func(t *testing.T) {
 		handle(t, "handled")
-		requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by consumer billing at T; a redelivery is skipped")
+		requireFound(t, store, inbox.Lookup{MessageID: "handled"},
+			"processed by consumer billing at T; a redelivery is skipped")
 	})
 
 	t.Run("scheduled", func(t *testing.T) {
@@ -233,25 +242,30 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 
 	t.Run("retrying through the broker", func(t *testing.T) {
 		fail(t, plainKey("failing"))
-		requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in consumer billing through broker redelivery, last attempt at T; failed once: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "failing"},
+			"retrying in consumer billing through broker redelivery, last attempt at T; failed once: no rate")
 	})
 
 	t.Run("retrying in the retry queue", func(t *testing.T) {
 		postpone(t, "waiting")
 		postpone(t, "waiting")
-		requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "retrying in consumer billing (#N), next attempt due at T; failed 2 times: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "waiting"},
+			"retrying in consumer billing (#N), next attempt due at T; failed 2 times: no rate")
 
 		handle(t, "waiting")
-		requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "processed by consumer billing at T; a redelivery is skipped")
+		requireFound(t, store, inbox.Lookup{MessageID: "waiting"},
+			"processed by consumer billing at T; a redelivery is skipped")
 	})
 
 	t.Run("dead", func(t *testing.T) {
 		bury(t, plainKey("dead"))
-		requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "dead"},
+			"dead in consumer billing (#N) since T; failed 3 times: no rate")
 
 		// A redelivery fails. The lookup still reports the message as dead.
 		fail(t, plainKey("dead"))
-		requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "dead"},
+			"dead in consumer billing (#N) since T; failed 3 times: no rate")
 	})
 
 	t.Run("dead and running again", func(t *testing.T) {
@@ -269,7 +283,8 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 			"processed by consumer billing at T; a redelivery is skipped",
 			"dead in consumer auditing (#N) since T; failed 3 times: no rate",
 			"retrying in consumer mailing through broker redelivery, last attempt at T; failed once: no rate")
-		requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in consumer auditing (#N) since T; failed 3 times: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"},
+			"dead in consumer auditing (#N) since T; failed 3 times: no rate")
 		requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "other"})
 	})
 
@@ -291,15 +306,23 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
 				require.NoError(t, err)
 
-				return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool { return found[0].Seq != 0 })
+				return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool {
+					return found[0].Seq != 0
+				})
 			}, patiently)
 
-			requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
+			requireFound(t, store, inbox.Lookup{MessageID: "accepted"},
+				"processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
 		}
 	})
 
 	t.Run("invalid lookup", func(t *testing.T) {
-		for _, invalid := range []inbox.Lookup{{}, {MessageID: "m", IdempotencyKey: "k"}, {MessageID: "\xff"}, {MessageID: "m", Consumer: "\x00"}} {
+		for _, invalid := range []inbox.Lookup{
+			{},
+			{MessageID: "m", IdempotencyKey: "k"},
+			{MessageID: "\xff"},
+			{MessageID: "m", Consumer: "\x00"},
+		} {
 			_, err := store.Find(t.Context(), invalid)
 			require.ErrorContains(t, err, "inbox: Lookup", "%+v", invalid)
 		}
@@ -309,10 +332,17 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	key := inbox.Key{Consumer: consumer, MessageID: "dead", Tenant: "t", IdempotencyKey: "k"}
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
-		Consumer: consumer, MessageID: key.MessageID, Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no rate", Attempts: 3,
+		Consumer:       consumer,
+		MessageID:      key.MessageID,
+		Tenant:         "t",
+		IdempotencyKey: "k",
+		Topic:          "orders",
+		Error:          "no rate",
+		Attempts:       3,
 	}))
 
-	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"},
+		"dead in consumer billing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k"})
 
 	for _, id := range []string{"first", "second"} {
@@ -332,11 +362,18 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t", Consumer: "other"})
 
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
-		Consumer: "mailing", MessageID: "first", Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no address", Attempts: 3,
+		Consumer:       "mailing",
+		MessageID:      "first",
+		Tenant:         "t",
+		IdempotencyKey: "k",
+		Topic:          "orders",
+		Error:          "no address",
+		Attempts:       3,
 	}))
 
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"},
-		"processed by consumer billing at T; a redelivery is skipped", "dead in consumer mailing (#N) since T; failed 3 times: no address")
+		"processed by consumer billing at T; a redelivery is skipped",
+		"dead in consumer mailing (#N) since T; failed 3 times: no address")
 	requireFound(t, store, inbox.Lookup{MessageID: "second"})
 }
 
@@ -376,7 +413,11 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 			require.Equal(t, repeat.want, first)
 
 			ctx, firsts := inbox.WithFirsts(t.Context())
-			seen, err := store.(middleware.Seer).Seen(ctx, inbox.Key{Consumer: consumer, MessageID: repeat.id, IdempotencyKey: repeat.key})
+			seen, err := store.(middleware.Seer).Seen(ctx, inbox.Key{
+				Consumer:       consumer,
+				MessageID:      repeat.id,
+				IdempotencyKey: repeat.key,
+			})
 			require.NoError(t, err)
 
 			if seen { // some drivers cannot read outside a transaction
@@ -409,7 +450,10 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 			ctx, firsts := inbox.WithFirsts(ctx)
 			_, err := store.(middleware.BatchStore).TryBeginBatch(ctx, keys)
 			for _, b := range batch {
-				require.Equal(t, inbox.First{MessageID: b.want, Accepted: b.want == "accepted"}, firsts.Of(b.key.MessageID), b.key.MessageID)
+				require.Equal(t, inbox.First{
+					MessageID: b.want,
+					Accepted:  b.want == "accepted",
+				}, firsts.Of(b.key.MessageID), b.key.MessageID)
 			}
 			return err
 		}))
@@ -443,15 +487,22 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T")
 
 	lease := claim(time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "running in the outbox for topic orders (#N), leased by a forwarder until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"},
+		"running in the outbox for topic orders (#N), leased by a forwarder until T")
 
 	_, err := store.Reject(t.Context(), []outboxstore.Rejection{{Lease: lease, Error: "no exchange", Allowed: 2}})
 	require.NoError(t, err)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "retrying in the outbox for topic orders (#N), next attempt due since T; rejected once: no exchange")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"},
+		"retrying in the outbox for topic orders (#N), next attempt due since T; rejected once: no exchange")
 
-	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claim(time.Minute), Error: "no exchange", Allowed: 2}})
+	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{
+		Lease:   claim(time.Minute),
+		Error:   "no exchange",
+		Allowed: 2,
+	}})
 	require.NoError(t, err)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "dead in the outbox for topic orders (#N) since T; rejected 2 times: no exchange")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"},
+		"dead in the outbox for topic orders (#N) since T; rejected 2 times: no exchange")
 
 	enqueue("n", time.Time{})
 	_, err = store.Complete(t.Context(), []outboxstore.Lease{claim(time.Minute)}, retainRows)
@@ -462,7 +513,8 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 
 	_, err = store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "audits", Message: envelope("n").Message})
 	require.NoError(t, err)
-	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "pending in the outbox for topic audits (#N), due since T", "published to topic orders at T")
+	requireFound(t, store, inbox.Lookup{MessageID: "n"},
+		"pending in the outbox for topic audits (#N), due since T", "published to topic orders at T")
 
 	claim(time.Millisecond)
 	awaitFindings(t, "the lease to expire", store, "n", func(found []inbox.Finding) bool {

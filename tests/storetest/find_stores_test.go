@@ -25,7 +25,13 @@ import (
 
 func TestFind(t *testing.T) {
 	for _, d := range databases {
-		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native", "pgbouncer pq"}, d.name) {
+		if !slices.Contains([]string{
+			"sqlite",
+			"pq other names",
+			"pgx least privileges",
+			"pgx native",
+			"pgbouncer pq",
+		}, d.name) {
 			continue // only differences in statements and privileges matter here
 		}
 
@@ -115,7 +121,11 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
-	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "too large", Allowed: 1}})
+	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{
+		Lease:   claimed[0].Lease,
+		Error:   "too large",
+		Allowed: 1,
+	}})
 	require.NoError(t, err)
 
 	changed, err := store.Edit(t.Context(), claimed[0].Lease.Seq, inbox.Edit{Payload: []byte("x"), By: "ann"})
@@ -141,7 +151,13 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 // B8: if a dead message is redelivered, fails and is being retried, Find reports it as running, not only as dead.
 func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 	store := inboxstore.New(database{driver: "sqlite", dialect: dialect.SQLite}.prepare(t)(t))
-	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Error: "no rate", Attempts: 3}))
+	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+		Consumer:  "billing",
+		MessageID: "m",
+		Topic:     "orders",
+		Error:     "no rate",
+		Attempts:  3,
+	}))
 
 	_, _, err := store.Postpone(t.Context(), inbox.Postponed{
 		Key: inbox.Key{Consumer: "billing", MessageID: "m"}, UUID: "m", Topic: "orders", Error: "no rate",

@@ -144,12 +144,18 @@ func Inbox(t *testing.T, h InboxHarness) {
 	}
 
 	t.Run("A6_InFlightAfterTheBound", func(t *testing.T) { inFlight(t, newInboxBench(t, h.Impatient, h.Features)) })
-	t.Run("A6_InFlightAfterTheBoundForADeadRow", func(t *testing.T) { inFlightDead(t, newInboxBench(t, h.Impatient, h.Features)) })
+	t.Run("A6_InFlightAfterTheBoundForADeadRow", func(t *testing.T) {
+		inFlightDead(t, newInboxBench(t, h.Impatient, h.Features))
+	})
 	if hasDeadLetters && !h.Features.SingleWriter {
-		t.Run("B7_ReplayPassesOverWhatIsBeingHandled", func(t *testing.T) { replayPassesOver(t, newInboxBench(t, h.Impatient, h.Features)) })
+		t.Run("B7_ReplayPassesOverWhatIsBeingHandled", func(t *testing.T) {
+			replayPassesOver(t, newInboxBench(t, h.Impatient, h.Features))
+		})
 	}
 
-	t.Run("A6_JoinedTransactionSurvivesTheBound", func(t *testing.T) { inFlightJoined(t, newInboxBench(t, h.Impatient, h.Features)) })
+	t.Run("A6_JoinedTransactionSurvivesTheBound", func(t *testing.T) {
+		inFlightJoined(t, newInboxBench(t, h.Impatient, h.Features))
+	})
 }
 
 // inboxBench is a test fixture with an initially empty inbox. It checks requireInvariant when the test ends.
@@ -220,7 +226,11 @@ func (b *inboxBench) requireFresh(t *testing.T, key inbox.Key) {
 
 // deliver simulates the middleware for one delivery. In one transaction, it writes the inbox row,
 // records an effect, and calls fn if it is not nil.
-func (b *inboxBench) deliver(ctx context.Context, key inbox.Key, fn func(ctx context.Context) error) (outcome inbox.Outcome, err error) {
+func (b *inboxBench) deliver(
+	ctx context.Context,
+	key inbox.Key,
+	fn func(ctx context.Context) error,
+) (outcome inbox.Outcome, err error) {
 	err = b.work.Do(ctx, func(ctx context.Context) error {
 		var err error
 		outcome, err = b.store.TryBegin(ctx, key)

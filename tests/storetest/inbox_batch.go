@@ -22,7 +22,11 @@ type Batcher = middleware.BatchStore
 
 // deliverBatch simulates the middleware for several deliveries. In one transaction, it writes the
 // inbox rows, records an effect for each new message, and calls fn if it is not nil.
-func (b *inboxBench) deliverBatch(ctx context.Context, keys []inbox.Key, fn func(ctx context.Context) error) (outcomes []inbox.Outcome, err error) {
+func (b *inboxBench) deliverBatch(
+	ctx context.Context,
+	keys []inbox.Key,
+	fn func(ctx context.Context) error,
+) (outcomes []inbox.Outcome, err error) {
 	err = b.work.Do(ctx, func(ctx context.Context) error {
 		var err error
 		outcomes, err = b.store.(Batcher).TryBeginBatch(ctx, keys)
@@ -85,9 +89,18 @@ func batch(t *testing.T, b *inboxBench) {
 	t.Run("idempotency keys", func(t *testing.T) {
 		// Idempotency keys deduplicate both within one call and across calls, separately for each
 		// tenant.
-		b.requireBatch(t, []inbox.Key{identity{id: "1", key: "k"}.inboxKey(), identity{id: "2", key: "k"}.inboxKey(), identity{id: "3", tenant: "t", key: "k"}.inboxKey(), identity{id: "2"}.inboxKey()},
+		b.requireBatch(t, []inbox.Key{
+			identity{id: "1", key: "k"}.inboxKey(),
+			identity{id: "2", key: "k"}.inboxKey(),
+			identity{id: "3", tenant: "t", key: "k"}.inboxKey(),
+			identity{id: "2"}.inboxKey(),
+		},
 			fresh, duplicate, fresh, fresh)
-		b.requireBatch(t, []inbox.Key{identity{id: "4", key: "k"}.inboxKey(), identity{id: "5", key: "l"}.inboxKey(), identity{id: "1", key: "m"}.inboxKey()}, duplicate, fresh, duplicate)
+		b.requireBatch(t, []inbox.Key{
+			identity{id: "4", key: "k"}.inboxKey(),
+			identity{id: "5", key: "l"}.inboxKey(),
+			identity{id: "1", key: "m"}.inboxKey(),
+		}, duplicate, fresh, duplicate)
 	})
 
 	t.Run("another consumer", func(t *testing.T) {
@@ -110,8 +123,23 @@ func batchFails(t *testing.T, b *inboxBench) {
 // byte.
 func batchText(t *testing.T, b *inboxBench) {
 	keys := []inbox.Key{
-		id(`'; DROP TABLE inbox_messages; --`), id(`"quoted\"`), id("\\u0061"), id("a"), id("A"), id("a "), id("<&>"), id("\u2028\x7f"), id("\ufffd"), id("%_"),
-		identity{id: "key", tenant: `"`, key: `'`}.inboxKey(), id("null"), id("0"), id("00"), id("1e3"), id("1000"), id("true"),
+		id(`'; DROP TABLE inbox_messages; --`),
+		id(`"quoted\"`),
+		id("\\u0061"),
+		id("a"),
+		id("A"),
+		id("a "),
+		id("<&>"),
+		id("\u2028\x7f"),
+		id("\ufffd"),
+		id("%_"),
+		identity{id: "key", tenant: `"`, key: `'`}.inboxKey(),
+		id("null"),
+		id("0"),
+		id("00"),
+		id("1e3"),
+		id("1000"),
+		id("true"),
 	}
 
 	b.requireBatch(t, keys, slices.Repeat([]inbox.Outcome{fresh}, len(keys))...)

@@ -92,7 +92,13 @@ func failures(t *testing.T, b *inboxBench) {
 	t.Run("a counted attempt is not counted again", func(t *testing.T) {
 		require.Equal(t, 1, b.recordFailure(t, "b"))
 
-		n, err := store.Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: "a", Topic: "topic", Error: "x\x00\xff" + strings.Repeat("y", 3000), Counted: true})
+		n, err := store.Fail(t.Context(), inbox.Failure{
+			Consumer:  "consumer",
+			MessageID: "a",
+			Topic:     "topic",
+			Error:     "x\x00\xff" + strings.Repeat("y", 3000),
+			Counted:   true,
+		})
 		require.NoError(t, err)
 		require.Equal(t, 2, n, "the attempt was counted when it began")
 
@@ -158,8 +164,15 @@ func deadKept(t *testing.T, b *inboxBench) {
 	require.Equal(t, 1, b.recordFailure(t, "m"))
 
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
-		Consumer: "consumer", MessageID: "m", Topic: "topic", Payload: []byte{0, 0xff}, Metadata: map[string]string{"a": "b\x00", "": "empty"},
-		Error: "why\x00", Attempts: 5, Tenant: "t", IdempotencyKey: "k",
+		Consumer:       "consumer",
+		MessageID:      "m",
+		Topic:          "topic",
+		Payload:        []byte{0, 0xff},
+		Metadata:       map[string]string{"a": "b\x00", "": "empty"},
+		Error:          "why\x00",
+		Attempts:       5,
+		Tenant:         "t",
+		IdempotencyKey: "k",
 	}))
 
 	require.Equal(t, 1, b.recordFailure(t, "m")) // Bury has reset the failure count
@@ -241,7 +254,13 @@ func deadListed(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("invalid filters", func(t *testing.T) {
-		for _, invalid := range []inboxstore.DeadFilter{{Limit: 1001}, {Limit: -1}, {Age: -1}, {Consumer: "\x00"}, {Error: "\xff"}} {
+		for _, invalid := range []inboxstore.DeadFilter{
+			{Limit: 1001},
+			{Limit: -1},
+			{Age: -1},
+			{Consumer: "\x00"},
+			{Error: "\xff"},
+		} {
 			_, err := b.letters().ListDead(t.Context(), invalid)
 			require.ErrorContains(t, err, "DeadFilter.")
 			_, err = b.letters().ReplayAllDead(t.Context(), invalid)
@@ -257,7 +276,12 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 	}
 
 	// Another message takes this dead message's idempotency key.
-	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "taken", IdempotencyKey: "k", Error: "key"}))
+	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+		Consumer:       "consumer",
+		MessageID:      "taken",
+		IdempotencyKey: "k",
+		Error:          "key",
+	}))
 	other := id("holder")
 	other.IdempotencyKey = "k"
 	b.requireOutcome(t, inbox.Fresh, other)
@@ -270,7 +294,8 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 
 		changed, err := store.ReplayDead(t.Context(), seqs[0], seqs[3], seqs[0], unknownSeq)
 		require.NoError(t, err)
-		require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 1}, changed, "the taken key and the unknown row are skipped")
+		require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 1}, changed,
+			"the taken key and the unknown row are skipped")
 
 		require.Equal(t, 1, b.recordFailure(t, "a"))
 		require.Equal(t, 2, b.recordFailure(t, "taken")) // not replayed, so its failure count is not reset
@@ -304,8 +329,14 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("a large message is replayed", func(t *testing.T) {
-		large := make([]byte, outboxstore.DefaultMaxPayload+1) // the size limit of Accept does not apply to broker messages
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "large", Payload: large, Error: "large"}))
+		// The size limit of Accept does not apply to broker messages.
+		large := make([]byte, outboxstore.DefaultMaxPayload+1)
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+			Consumer:  "consumer",
+			MessageID: "large",
+			Payload:   large,
+			Error:     "large",
+		}))
 
 		changed, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "large"})
 		require.NoError(t, err)

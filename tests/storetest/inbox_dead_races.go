@@ -17,7 +17,11 @@ func buryBeside(t *testing.T, b *inboxBench) {
 	for name, outcome := range map[string]error{"succeeds": nil, "fails": errPlanned} {
 		first, release := b.hold(t, id(name))
 		burial := ask(func() answer {
-			return answer{err: b.letters().Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: name, Error: "error"})}
+			return answer{err: b.letters().Bury(t.Context(), inbox.Dead{
+				Consumer:  "consumer",
+				MessageID: name,
+				Error:     "error",
+			})}
 		})
 		requireBlocked(t, b.bench, burial)
 
@@ -56,7 +60,12 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 // of such messages must not hide later messages or make paginated replay loop endlessly.
 func deadReplayedInPages(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"x", "y"} {
-		require.NoError(t, b.letters().Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: name, IdempotencyKey: name, Error: "error"}))
+		require.NoError(t, b.letters().Bury(t.Context(), inbox.Dead{
+			Consumer:       "consumer",
+			MessageID:      name,
+			IdempotencyKey: name,
+			Error:          "error",
+		}))
 		b.requireOutcome(t, inbox.Fresh, identity{id: "again " + name, key: name}.inboxKey())
 	}
 

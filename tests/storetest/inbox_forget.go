@@ -50,6 +50,9 @@ func forgotten(t *testing.T, b *inboxBench) {
 
 	for _, key := range others {
 		b.requireOutcome(t, inbox.Duplicate, key)
-		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error { return b.effect(ctx, encode(key)) })) // forgetEffects has deleted it
+		// forgetEffects has deleted it.
+		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
+			return b.effect(ctx, encode(key))
+		}))
 	}
 }

@@ -162,7 +162,18 @@ func refusedIds(t *testing.T, b *inboxBench) {
 
 func hostileText(t *testing.T, b *inboxBench) {
 	texts := []string{
-		`'; DROP TABLE inbox_messages; --`, `"`, `\`, `\'`, `$1`, `?1`, `:id`, `{}`, "a\nb", "\x01\x7f", "\ufeff", "\u202e",
+		`'; DROP TABLE inbox_messages; --`,
+		`"`,
+		`\`,
+		`\'`,
+		`$1`,
+		`?1`,
+		`:id`,
+		`{}`,
+		"a\nb",
+		"\x01\x7f",
+		"\ufeff",
+		"\u202e",
 	}
 
 	for _, text := range texts {
@@ -186,5 +197,6 @@ func hostileText(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, id("bad"))
 	b.requireOutcome(t, inbox.Fresh, id("empty"))
 
-	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: bad}), inbox.ErrInvalidMessageID)
+	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: bad}),
+		inbox.ErrInvalidMessageID)
 }

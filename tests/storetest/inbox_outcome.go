@@ -61,7 +61,8 @@ func swallowedError(t *testing.T, b *inboxBench) {
 // Every statement succeeds, but COMMIT fails on a deferred constraint.
 func failedCommit(t *testing.T, b *inboxBench) {
 	b.do(t, `CREATE TABLE storetest_parent (id integer PRIMARY KEY)`)
-	b.do(t, `CREATE TABLE storetest_child (parent integer REFERENCES storetest_parent (id) DEFERRABLE INITIALLY DEFERRED)`)
+	b.do(t,
+		`CREATE TABLE storetest_child (parent integer REFERENCES storetest_parent (id) DEFERRABLE INITIALLY DEFERRED)`)
 
 	hooks := 0
 	outcome, err := b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
@@ -105,7 +106,8 @@ func processed(t *testing.T, b *inboxBench) {
 	b.requireEffects(t, encode(id("m")))
 
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} { // the transaction sees its own uncommitted row
+		// The transaction sees its own uncommitted row.
+		for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} {
 			outcome, err := b.store.TryBegin(ctx, id("twice in one transaction"))
 			require.NoError(t, err)
 			require.Equal(t, want, outcome)
@@ -188,17 +190,27 @@ func buryHandled(t *testing.T, b *inboxBench) {
 
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 
-	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "m", Error: "e"}), inbox.ErrInFlight)
+	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{
+		Consumer:  "consumer",
+		MessageID: "m",
+		Error:     "e",
+	}), inbox.ErrInFlight)
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 
 func abandoned(t *testing.T, b *inboxBench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	failures := map[string]func(context.Context) error{
-		"error":      failingHandler,
-		"panic":      func(context.Context) error { panic("planned") },
-		"goexit":     func(context.Context) error { runtime.Goexit(); return nil },
-		"end of ctx": func(context.Context) error { cancel(); return nil },
+		"error": failingHandler,
+		"panic": func(context.Context) error { panic("planned") },
+		"goexit": func(context.Context) error {
+			runtime.Goexit()
+			return nil
+		},
+		"end of ctx": func(context.Context) error {
+			cancel()
+			return nil
+		},
 		"rollback only": func(ctx context.Context) error {
 			return b.work.Do(ctx, failingHandler)
 		},

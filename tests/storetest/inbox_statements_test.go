@@ -153,7 +153,12 @@ func (s *inboxStatements) leases(t *testing.T) {
 func (s *inboxStatements) deadLetters(t *testing.T) {
 	ctx := t.Context()
 	recordFailure := func() (attempts int) {
-		attempts, err := s.Fail(ctx, inbox.Failure{Consumer: hostile, MessageID: hostile, Topic: hostile, Error: hostile})
+		attempts, err := s.Fail(ctx, inbox.Failure{
+			Consumer:  hostile,
+			MessageID: hostile,
+			Topic:     hostile,
+			Error:     hostile,
+		})
 		require.NoError(t, err)
 		return attempts
 	}
@@ -180,8 +185,15 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 	for _, id := range []string{"dead", "dead", "other"} { // the second "dead" replaces the first
 		key := hostileKey(id)
 		require.NoError(t, s.Bury(ctx, inbox.Dead{
-			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: hostile,
-			Payload: hostileBytes, Metadata: map[string]string{hostile: hostile}, Error: hostile, Attempts: 3,
+			Consumer:       key.Consumer,
+			MessageID:      key.MessageID,
+			Tenant:         key.Tenant,
+			IdempotencyKey: key.IdempotencyKey,
+			Topic:          hostile,
+			Payload:        hostileBytes,
+			Metadata:       map[string]string{hostile: hostile},
+			Error:          hostile,
+			Attempts:       3,
 		}))
 	}
 
@@ -208,8 +220,15 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 func (s *inboxStatements) stored(t *testing.T) {
 	consumer := hostile + "stored"
 	rich := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
-		Topic: hostile, Message: message.NewMessage(hostile, hostileBytes), Tenant: hostile, IdempotencyKey: hostile, OrderingKey: hostile,
-		ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
+		Topic:          hostile,
+		Message:        message.NewMessage(hostile, hostileBytes),
+		Tenant:         hostile,
+		IdempotencyKey: hostile,
+		OrderingKey:    hostile,
+		ContentType:    hostile,
+		Source:         hostile,
+		OccurredAt:     time.UnixMicro(-1).UTC(),
+		DueAt:          time.UnixMicro(1_700_000_000_123_456).UTC(),
 	}}
 	rich.Message.Metadata.Set(hostile, hostile)
 
@@ -256,7 +275,12 @@ func (s *inboxStatements) stored(t *testing.T) {
 
 		handled++
 		if handled == 4 {
-			require.NoError(t, s.Bury(msg.Context(), inbox.Dead{Consumer: consumer, MessageID: msg.UUID, Error: hostile, Attempts: 1}))
+			require.NoError(t, s.Bury(msg.Context(), inbox.Dead{
+				Consumer:  consumer,
+				MessageID: msg.UUID,
+				Error:     hostile,
+				Attempts:  1,
+			}))
 		} else {
 			s.do(t, func(ctx context.Context) error {
 				key, held := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
@@ -279,7 +303,10 @@ func (s *inboxStatements) stored(t *testing.T) {
 
 // accept returns an envelope whose message ID is the given number.
 func accept(consumer string, i int) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage(fmt.Sprint(i), nil)}}
+	return inboxstore.Envelope{
+		Consumer: consumer,
+		Envelope: outboxstore.Envelope{Message: message.NewMessage(fmt.Sprint(i), nil)},
+	}
 }
 
 // holds holds a message until its lease is renewed, and then releases it with the rest of its claim.
@@ -315,11 +342,20 @@ func (s *inboxStatements) holds(t *testing.T, consumer string) {
 	})
 }
 
-func (s *inboxStatements) subscribe(t *testing.T, consumer string, lease time.Duration) (messages <-chan *message.Message, stop func()) {
+func (s *inboxStatements) subscribe(
+	t *testing.T,
+	consumer string,
+	lease time.Duration,
+) (messages <-chan *message.Message, stop func()) {
 	t.Helper()
 
 	subscriber, err := inboxstore.NewSubscriber(s.Store, inboxstore.SubscriberConfig{
-		Consumer: consumer, Workers: 1, Lease: lease, MinRetry: time.Millisecond, MaxRetry: time.Millisecond, Poll: 5 * time.Millisecond,
+		Consumer:     consumer,
+		Workers:      1,
+		Lease:        lease,
+		MinRetry:     time.Millisecond,
+		MaxRetry:     time.Millisecond,
+		Poll:         5 * time.Millisecond,
 		CloseTimeout: time.Second,
 	})
 	require.NoError(t, err)
@@ -332,7 +368,11 @@ func (s *inboxStatements) subscribe(t *testing.T, consumer string, lease time.Du
 func (s *inboxStatements) purges(t *testing.T) {
 	removed := int64(0)
 	testutil.EventuallyNoError(t, "the purge of every expired row", func() error {
-		n, err := s.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 3)
+		n, err := s.Purge(t.Context(), inboxstore.Retention{
+			Processed: time.Microsecond,
+			Stored:    time.Microsecond,
+			Dead:      time.Microsecond,
+		}, 3)
 		require.NoError(t, err)
 		removed += n
 		seen, err := s.Seen(t.Context(), hostileKey("1"))
@@ -357,7 +397,11 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 	}
 
 	key := hostileKey("lookup")
-	_, _, err = s.Postpone(t.Context(), inbox.Postponed{Key: key, Topic: "t", OrderingKey: hostile + "key"}, func(int) time.Duration { return time.Hour })
+	_, _, err = s.Postpone(t.Context(), inbox.Postponed{
+		Key:         key,
+		Topic:       "t",
+		OrderingKey: hostile + "key",
+	}, func(int) time.Duration { return time.Hour })
 	require.NoError(t, err)
 
 	list, err := json.Marshal([]string{"absent", hostile + "key", key.MessageID})
@@ -366,7 +410,8 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 	s.do(t, func(ctx context.Context) error {
 		conn, err := s.work.StoreConn(ctx)
 		require.NoError(t, err)
-		rows, err := conn.Query(ctx, queries["find_stored"], rowformat.RetryQueue(hostile), hostile, string(list), string(list))
+		rows, err := conn.Query(ctx, queries["find_stored"], rowformat.RetryQueue(hostile), hostile, string(list),
+			string(list))
 		require.NoError(t, err)
 
 		// Each row has the position, starting at 1, of a stored ordering key or of a stored message ID in the list.

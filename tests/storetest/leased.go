@@ -101,15 +101,21 @@ func (b *leasedBench) takeOver(t testing.TB, key inbox.Key) (lease inbox.Lease) 
 
 // complete, release and renew each change a lease in a new transaction.
 func (b *leasedBench) complete(key inbox.Key, lease inbox.Lease) error {
-	return b.work.Do(context.Background(), func(ctx context.Context) error { return b.CompleteLease(ctx, key, lease) }, uow.Retry(retries))
+	return b.work.Do(context.Background(), func(ctx context.Context) error {
+		return b.CompleteLease(ctx, key, lease)
+	}, uow.Retry(retries))
 }
 
 func (b *leasedBench) release(key inbox.Key, lease inbox.Lease) error {
-	return b.work.Do(context.Background(), func(ctx context.Context) error { return b.ReleaseLease(ctx, key, lease) }, uow.Retry(retries))
+	return b.work.Do(context.Background(), func(ctx context.Context) error {
+		return b.ReleaseLease(ctx, key, lease)
+	}, uow.Retry(retries))
 }
 
 func (b *leasedBench) renew(key inbox.Key, lease inbox.Lease, d time.Duration) error {
-	return b.work.Do(context.Background(), func(ctx context.Context) error { return b.RenewLease(ctx, key, lease, d) }, uow.Retry(retries))
+	return b.work.Do(context.Background(), func(ctx context.Context) error {
+		return b.RenewLease(ctx, key, lease, d)
+	}, uow.Retry(retries))
 }
 
 // Lease durations. A test waits for shortLease to expire, but finishes before minute does.

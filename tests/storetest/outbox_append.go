@@ -74,7 +74,8 @@ func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 	otherTopic := envelope("stored")
 	otherTopic.Topic = "audit"
 
-	results := b.add(t, envelope("z"), envelope("stored"), sameKey, envelope("a"), otherTenant, otherTopic, envelope("z"), sameKey)
+	results := b.add(t, envelope("z"), envelope("stored"), sameKey, envelope("a"), otherTenant, otherTopic,
+		envelope("z"), sameKey)
 
 	var outcomes []outboxstore.Outcome
 	var stored []string
@@ -138,9 +139,13 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 
 		_, err := b.Append(ctx, envelope("good"), bad, big, envelope(""), outboxstore.Envelope{Topic: "t"})
 		for _, part := range []string{
-			"envelope 1: outboxstore: the envelope is invalid: Topic is empty", "Source contains a NUL byte", "envelope 1: inbox: the message ID is invalid: it has 256 bytes",
-			"envelope 2: outboxstore: the envelope is invalid: Message.Payload has 1048577 bytes, at most 1048576", "envelope 2: outboxstore: the envelope is invalid: Message.Metadata",
-			"envelope 3: inbox: the message has no ID", "envelope 4: outboxstore: the envelope is invalid: Message is nil",
+			"envelope 1: outboxstore: the envelope is invalid: Topic is empty",
+			"Source contains a NUL byte",
+			"envelope 1: inbox: the message ID is invalid: it has 256 bytes",
+			"envelope 2: outboxstore: the envelope is invalid: Message.Payload has 1048577 bytes, at most 1048576",
+			"envelope 2: outboxstore: the envelope is invalid: Message.Metadata",
+			"envelope 3: inbox: the message has no ID",
+			"envelope 4: outboxstore: the envelope is invalid: Message is nil",
 		} {
 			assert.ErrorContains(t, err, part)
 		}

@@ -177,7 +177,12 @@ func aGapEndsALane(t *testing.T, b *outboxBench) {
 
 // requireClaimStopsAtAGap checks that a claim does not pass a leased or locked row in the middle of an
 // ordering key.
-func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, table string, add func(outboxstore.Envelope)) {
+func (b *bench) requireClaimStopsAtAGap(
+	t *testing.T,
+	queue outboxstore.Source,
+	table string,
+	add func(outboxstore.Envelope),
+) {
 	claim := func(limit int) []outboxstore.Claimed {
 		claimed, err := queue.Claim(t.Context(), request(limit))
 		require.NoError(t, err)
@@ -201,7 +206,8 @@ func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, 
 	add(envelope("y"))
 
 	second := claim(3)
-	require.Equal(t, []string{"1", "x", "y"}, ids(second), "2 is leased, so 3 waits and does not count toward the limit")
+	require.Equal(t, []string{"1", "x", "y"}, ids(second),
+		"2 is leased, so 3 waits and does not count toward the limit")
 
 	if !b.SQL || b.SingleWriter {
 		return

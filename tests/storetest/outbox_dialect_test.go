@@ -44,7 +44,11 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.NoError(t, err)
 
 	own := dialect.SQLite
-	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
+	own.SQL = fstest.MapFS{
+		"parts.sql":   {Data: parts},
+		"planner.sql": {Data: planner},
+		"outbox.sql":  {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)},
+	}
 	s := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 	require.NoError(t, s.Check(t.Context()))
 
@@ -72,7 +76,11 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.Equal(t, outboxstore.Enqueued, again[1].Outcome, "it was deleted")
 
 	// A dialect with neither set of statements is invalid.
-	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: newer.ReplaceAll(builtIn, nil)}}
+	own.SQL = fstest.MapFS{
+		"parts.sql":   {Data: parts},
+		"planner.sql": {Data: planner},
+		"outbox.sql":  {Data: newer.ReplaceAll(builtIn, nil)},
+	}
 	incomplete := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 	require.ErrorContains(t, incomplete.Validate(), "complete, remove")
 }

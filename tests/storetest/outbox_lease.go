@@ -20,7 +20,10 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	claimed := b.claim(t, 10)
 
 	released := time.Now()
-	n, err := b.Release(t.Context(), []outboxstore.Release{{Lease: claimed[0].Lease}, {Lease: claimed[1].Lease, Delay: 300 * time.Millisecond}})
+	n, err := b.Release(t.Context(), []outboxstore.Release{
+		{Lease: claimed[0].Lease},
+		{Lease: claimed[1].Lease, Delay: 300 * time.Millisecond},
+	})
 	require.NoError(t, err)
 	assert.Equal(t, 2, n)
 
@@ -96,7 +99,11 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 		claimed := b.claim(t, 1)
 		require.Len(t, claimed, 1)
 		assert.Equal(t, i, claimed[0].Rejections)
-		_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "\x00\xff" + strings.Repeat("e", 5000), Allowed: 3}})
+		_, err := b.Reject(t.Context(), []outboxstore.Rejection{{
+			Lease:   claimed[0].Lease,
+			Error:   "\x00\xff" + strings.Repeat("e", 5000),
+			Allowed: 3,
+		}})
 		require.NoError(t, err)
 	}
 	require.Empty(t, b.claim(t, 1))
@@ -116,11 +123,21 @@ func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
 	claimed := b.claim(t, 1)
 
-	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "panic", Allowed: 2, Hold: true}})
+	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{
+		Lease:   claimed[0].Lease,
+		Error:   "panic",
+		Allowed: 2,
+		Hold:    true,
+	}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 1))
 
-	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "panic", Allowed: 2, Hold: true}})
+	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{
+		Lease:   claimed[0].Lease,
+		Error:   "panic",
+		Allowed: 2,
+		Hold:    true,
+	}})
 	require.NoError(t, err)
 
 	stats, err := b.Stats(t.Context())
@@ -206,7 +223,8 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 		assert.Equal(t, []outboxstore.Lease{forged, {Seq: 999, Receipt: "x"}}, lost.Lost)
 		assert.NotContains(t, err.Error(), "forged")
-		assert.NotContains(t, fmt.Sprintf("%v %+v %#v", lost.Lost, lost.Lost, lost.Lost), "forged", "no format shows a receipt")
+		assert.NotContains(t, fmt.Sprintf("%v %+v %#v", lost.Lost, lost.Lost, lost.Lost), "forged",
+			"no format shows a receipt")
 
 		_, err = b.Complete(t.Context(), leases(claimed)[:1], keep)
 		require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a second completion is rejected")

@@ -51,10 +51,25 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 			filter outboxstore.Filter
 			want   []string
 		}{
-			{filter: outboxstore.Filter{}, want: []string{"published", "published in order", "refused", "refused in order", "held", "held in order", "other", "later"}},
+			{
+				filter: outboxstore.Filter{},
+				want: []string{
+					"published",
+					"published in order",
+					"refused",
+					"refused in order",
+					"held",
+					"held in order",
+					"other",
+					"later",
+				},
+			},
 			{filter: outboxstore.Filter{State: outboxstore.Pending}, want: []string{"other", "later"}},
 			{filter: outboxstore.Filter{State: outboxstore.Leased}, want: []string{"held", "held in order"}},
-			{filter: outboxstore.Filter{State: outboxstore.Forwarded}, want: []string{"published", "published in order"}},
+			{
+				filter: outboxstore.Filter{State: outboxstore.Forwarded},
+				want:   []string{"published", "published in order"},
+			},
 			{filter: outboxstore.Filter{State: outboxstore.Dead}, want: []string{"refused", "refused in order"}},
 			{filter: outboxstore.Filter{State: outboxstore.Dead, Limit: 1}, want: []string{"refused"}},
 			{filter: outboxstore.Filter{Topic: "audit"}, want: []string{"other"}},
@@ -115,7 +130,13 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 	})
 
 	t.Run("invalid filter", func(t *testing.T) {
-		_, err := b.List(t.Context(), outboxstore.Filter{State: "lost", Topic: "\x00", Tenant: "\xff", Age: -1, Limit: outboxstore.MaxPage + 1})
+		_, err := b.List(t.Context(), outboxstore.Filter{
+			State:  "lost",
+			Topic:  "\x00",
+			Tenant: "\xff",
+			Age:    -1,
+			Limit:  outboxstore.MaxPage + 1,
+		})
 		for _, field := range []string{"State", "Topic", "Tenant", "Age", "Limit"} {
 			assert.ErrorContains(t, err, "Filter."+field)
 		}
@@ -213,7 +234,8 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 		return len(order)
 	}, patiently)
 
-	assert.Equal(t, []string{"3", "1", "2", "4"}, order, "behind what was there when they were requeued, before what came later")
+	assert.Equal(t, []string{"3", "1", "2", "4"}, order,
+		"behind what was there when they were requeued, before what came later")
 }
 
 // After fixing the cause of broker rejections, an operator requeues the dead messages. All of them

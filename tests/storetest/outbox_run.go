@@ -143,7 +143,12 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 	for i := range 3 {
 		store := []OutboxStore{b.OutboxStore, b.second}[i%2]
 		start(t, forwarder(t, store, p, outboxstore.ForwarderConfig{
-			Batch: 30, Workers: 6, PerKey: 7, Poll: 20 * time.Millisecond, MaxRejections: 1000, MaxPause: 5 * time.Millisecond,
+			Batch:         30,
+			Workers:       6,
+			PerKey:        7,
+			Poll:          20 * time.Millisecond,
+			MaxRejections: 1000,
+			MaxPause:      5 * time.Millisecond,
 		}))
 	}
 
@@ -174,7 +179,11 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 
 	begun := make(chan struct{}, 100)
 	release := make(chan struct{})
-	p := &broker{fail: func(string, *message.Message) error { begun <- struct{}{}; <-release; return nil }}
+	p := &broker{fail: func(string, *message.Message) error {
+		begun <- struct{}{}
+		<-release
+		return nil
+	}}
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 3, DrainTimeout: patience}))
 
 	for range 3 {
@@ -280,13 +289,19 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 	slow := b.add(t, keyed("slow "+key, key), keyed("behind "+key, key))[0].Seq
 
 	release := make(chan struct{})
-	p := &broker{fail: func(string, *message.Message) error { <-release; return nil }}
+	p := &broker{fail: func(string, *message.Message) error {
+		<-release
+		return nil
+	}}
 	source := &renewals{Source: b, of: slow}
 
 	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{
 		Lease: lease, PublishTimeout: 2 * lease, DrainTimeout: 50 * time.Millisecond,
 	}))
-	defer func() { close(release); _ = stop() }()
+	defer func() {
+		close(release)
+		_ = stop()
+	}()
 
 	testutil.Eventually(t, "a renewal without the slow row, or a lost lease", func() bool {
 		return source.without.Load() > 0 || source.lost.Load()
@@ -346,7 +361,11 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 	}}
 
 	log := testlog.New()
-	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{MaxPause: 50 * time.Millisecond, Poll: 10 * time.Millisecond, Logger: log}))
+	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{
+		MaxPause: 50 * time.Millisecond,
+		Poll:     10 * time.Millisecond,
+		Logger:   log,
+	}))
 
 	b.add(t, envelope("first"))
 	testutil.Eventually(t, "the log entries about the outage", func() bool {
@@ -384,7 +403,10 @@ func runMayBeStoppedBeforeItStartsAndStartedAgain(t *testing.T, b *outboxBench) 
 func outageEndsByItself(t *testing.T, b *outboxBench) {
 	const unavailable = "event=outbox_broker_unavailable"
 
-	for name, failure := range map[string]error{"typed": outboxstore.Unavailable(errBroker), "unclassified": errBroker} {
+	for name, failure := range map[string]error{
+		"typed":        outboxstore.Unavailable(errBroker),
+		"unclassified": errBroker,
+	} {
 		t.Run(name, func(t *testing.T) {
 			var isUp, mayRecover atomic.Bool
 			p := &broker{fail: func(string, *message.Message) error {
@@ -408,7 +430,12 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 				}
 			}}
 
-			f := forwarder(t, source, p, outboxstore.ForwarderConfig{MaxPause: 100 * time.Millisecond, Poll: 50 * time.Millisecond, MaxRejections: 1, Logger: log})
+			f := forwarder(t, source, p, outboxstore.ForwarderConfig{
+				MaxPause:      100 * time.Millisecond,
+				Poll:          50 * time.Millisecond,
+				MaxRejections: 1,
+				Logger:        log,
+			})
 			start(t, f)
 
 			var batch []outboxstore.Envelope

@@ -19,7 +19,12 @@ import (
 var errBroker = errors.New("broker says no")
 
 // forwarder creates a forwarder. Its retry delay is one millisecond, unless cfg sets one.
-func forwarder(t testing.TB, source outboxstore.Source, publisher message.Publisher, cfg outboxstore.ForwarderConfig) *outboxstore.Forwarder {
+func forwarder(
+	t testing.TB,
+	source outboxstore.Source,
+	publisher message.Publisher,
+	cfg outboxstore.ForwarderConfig,
+) *outboxstore.Forwarder {
 	t.Helper()
 
 	if cfg.MinRetry == 0 {
@@ -148,7 +153,11 @@ func cancellationStopsBeforeTheNextMessage(t *testing.T, b *outboxBench) {
 func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("bad", "k"), keyed("behind", "k"), envelope("other"), keyed("other key", "l"))
 	p := &broker{fail: failing(outboxstore.Rejected(errBroker), "bad")}
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: 100 * time.Millisecond, MaxRetry: 100 * time.Millisecond})
+	f := forwarder(t, b, p, outboxstore.ForwarderConfig{
+		MaxRejections: 2,
+		MinRetry:      100 * time.Millisecond,
+		MaxRetry:      100 * time.Millisecond,
+	})
 
 	n, err := f.RunOnce(t.Context())
 	require.NoError(t, err)
@@ -309,7 +318,10 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 }
 
 func outageSpendsNothing(t *testing.T, b *outboxBench) {
-	for name, failure := range map[string]error{"typed": outboxstore.Unavailable(errBroker), "unclassified": errBroker} {
+	for name, failure := range map[string]error{
+		"typed":        outboxstore.Unavailable(errBroker),
+		"unclassified": errBroker,
+	} {
 		var batch []outboxstore.Envelope
 		for i := range 40 {
 			batch = append(batch, envelope(fmt.Sprint(name, i)))
@@ -344,7 +356,9 @@ func nothingIsOpenWhilePublishing(t *testing.T, b *outboxBench) {
 	p := &broker{fail: func(string, *message.Message) error {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		return b.work.Do(ctx, func(ctx context.Context) error { return b.exec(ctx, "UPDATE "+b.table()+" SET source = 'free'") })
+		return b.work.Do(ctx, func(ctx context.Context) error {
+			return b.exec(ctx, "UPDATE "+b.table()+" SET source = 'free'")
+		})
 	}}
 
 	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())

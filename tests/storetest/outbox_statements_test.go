@@ -28,8 +28,15 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 
 			payload := hostileBytes
 			rich := outboxstore.Envelope{
-				Topic: hostile, Message: message.NewMessage(hostile, payload), Tenant: hostile, IdempotencyKey: hostile, OrderingKey: hostile,
-				ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
+				Topic:          hostile,
+				Message:        message.NewMessage(hostile, payload),
+				Tenant:         hostile,
+				IdempotencyKey: hostile,
+				OrderingKey:    hostile,
+				ContentType:    hostile,
+				Source:         hostile,
+				OccurredAt:     time.UnixMicro(-1).UTC(),
+				DueAt:          time.UnixMicro(1_700_000_000_123_456).UTC(),
 			}
 			rich.Message.Metadata.Set(hostile, hostile)
 
@@ -79,13 +86,23 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 
 			lease := func(i int) []outboxstore.Lease { return []outboxstore.Lease{first[i].Lease} }
 			requireOneChanged(s.Renew(ctx, lease(0), time.Hour))
-			requireOneChanged(s.Reject(ctx, []outboxstore.Rejection{{Lease: first[0].Lease, Error: hostile, Allowed: 1}}))
+			requireOneChanged(s.Reject(ctx, []outboxstore.Rejection{{
+				Lease:   first[0].Lease,
+				Error:   hostile,
+				Allowed: 1,
+			}}))
 			requireOneChanged(s.Complete(ctx, lease(1), retainRows))
 			requireOneChanged(s.Complete(ctx, lease(2), deleteRows))
 			requireOneChanged(s.Release(ctx, []outboxstore.Release{{Lease: first[3].Lease, Delay: time.Hour}}))
 
 			dead, err := s.List(ctx, outboxstore.Filter{
-				State: outboxstore.Dead, Topic: hostile, Tenant: hostile, OrderingKey: hostile, Error: "it's", Age: time.Nanosecond, Limit: 10,
+				State:       outboxstore.Dead,
+				Topic:       hostile,
+				Tenant:      hostile,
+				OrderingKey: hostile,
+				Error:       "it's",
+				Age:         time.Nanosecond,
+				Limit:       10,
 			})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)

@@ -13,7 +13,8 @@ import (
 func TestOutbox(t *testing.T) {
 	for _, d := range databases {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native"}, d.name) {
-			continue // claims, status updates and admin operations use separate transactions with a fixed isolation level
+			// Claims, status updates and admin operations use separate transactions with a fixed isolation level.
+			continue
 		}
 
 		t.Run(d.name, func(t *testing.T) {

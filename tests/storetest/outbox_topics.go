@@ -57,7 +57,18 @@ func (b *outboxBench) claimOnly(t *testing.T, filter storage.TopicFilter, limit 
 func claimSelectsTopics(t *testing.T, b *outboxBench) {
 	b.needsFilter(t)
 
-	topics := []string{"orders", "Orders", "orders ", "orders.eu", "ordersXeu", "orders_eu", "ord", `%"\é`, `%"\éa`, `%"\e`}
+	topics := []string{
+		"orders",
+		"Orders",
+		"orders ",
+		"orders.eu",
+		"ordersXeu",
+		"orders_eu",
+		"ord",
+		`%"\é`,
+		`%"\éa`,
+		`%"\e`,
+	}
 	for _, topic := range topics {
 		b.add(t, onTopic(topic, envelope("unkeyed")), onTopic(topic, keyed("keyed", "é "+topic)))
 	}
@@ -71,7 +82,10 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 		{filter: storage.OnlyTopics("orders.*", "orders_*", "ord"), want: []string{"orders.eu", "orders_eu", "ord"}},
 		{filter: storage.OnlyTopics(`%"\é*`), want: []string{`%"\é`, `%"\éa`}},
 		{filter: storage.ExceptTopics("ord*", `%"\é`), want: []string{"Orders", `%"\éa`, `%"\e`}},
-		{filter: storage.OnlyTopics("orders*").Intersect(storage.ExceptTopics("orders", "orders.*")), want: []string{"orders ", "ordersXeu", "orders_eu"}},
+		{
+			filter: storage.OnlyTopics("orders*").Intersect(storage.ExceptTopics("orders", "orders.*")),
+			want:   []string{"orders ", "ordersXeu", "orders_eu"},
+		},
 		{filter: storage.OnlyTopics("none"), want: nil},
 	} {
 		var got []string
@@ -95,7 +109,8 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 	require.Len(t, rows, 2*len(topics))
 
 	for _, row := range rows {
-		assert.Equal(t, attempts[row.Envelope.Topic], row.Attempt, "an excluded row of %q was leased", row.Envelope.Topic)
+		assert.Equal(t, attempts[row.Envelope.Topic], row.Attempt,
+			"an excluded row of %q was leased", row.Envelope.Topic)
 	}
 }
 
@@ -151,7 +166,8 @@ func claimPassesExcludedRows(t *testing.T, b *outboxBench) {
 	b.add(t, onTopic("b", envelope("unkeyed")), onTopic("b", keyed("keyed", "z")))
 
 	assert.Equal(t, []string{"unkeyed", "keyed"}, ids(b.claimOnly(t, storage.OnlyTopics("b"), 2)))
-	assert.Equal(t, []string{"unkeyed 0"}, ids(b.claimOnly(t, storage.OnlyTopics("a"), 1)), "each filter has its own scan position")
+	assert.Equal(t, []string{"unkeyed 0"}, ids(b.claimOnly(t, storage.OnlyTopics("a"), 1)),
+		"each filter has its own scan position")
 }
 
 // The forwarders poll too rarely for this test, so it passes only if they are woken.

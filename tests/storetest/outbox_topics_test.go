@@ -27,7 +27,8 @@ func TestC13_DialectWithoutFilter(t *testing.T) {
 	_, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 
-	_, err = outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")})
+	_, err = outboxstore.NewForwarder(store, publisher,
+		outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")})
 	require.ErrorContains(t, err, "claim_topics")
 
 	_, err = router.New(router.Config{
@@ -52,8 +53,17 @@ func claimExcept(t *testing.T, store *outboxstore.Store, topic string, limit int
 func TestC13_RowsThatDidNotFitAreClaimedNext(t *testing.T) {
 	store := outboxstore.New(database{driver: "sqlite", dialect: dialect.SQLite}.prepare(t)(t))
 	_, err := store.AppendOwn(t.Context(),
-		outboxstore.Envelope{Topic: "a", Message: message.NewMessage("keyed", nil), OrderingKey: "k", OccurredAt: time.Now().Add(-time.Hour)},
-		outboxstore.Envelope{Topic: "a", Message: message.NewMessage("unkeyed", nil), OccurredAt: time.Now().Add(-time.Minute)})
+		outboxstore.Envelope{
+			Topic:       "a",
+			Message:     message.NewMessage("keyed", nil),
+			OrderingKey: "k",
+			OccurredAt:  time.Now().Add(-time.Hour),
+		},
+		outboxstore.Envelope{
+			Topic:      "a",
+			Message:    message.NewMessage("unkeyed", nil),
+			OccurredAt: time.Now().Add(-time.Minute),
+		})
 	require.NoError(t, err)
 
 	require.Equal(t, []string{"keyed"}, claimExcept(t, store, "b", 1))

@@ -128,7 +128,11 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 			values: "'t' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE '' END, " +
 				"'', '{}', now(), 'dead', now(), 'e'",
 			change: func(ctx context.Context) (int64, error) {
-				return changed(out.RequeueAll(ctx, outboxstore.Filter{State: outboxstore.Dead, Tenant: "meant", Limit: rows}))
+				return changed(out.RequeueAll(ctx, outboxstore.Filter{
+					State:  outboxstore.Dead,
+					Tenant: "meant",
+					Limit:  rows,
+				}))
 			},
 			changed: "state = 'pending'",
 		},
@@ -138,7 +142,11 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 			values: "'t' || n % 26, n, CASE WHEN " + meant + " THEN 'meant' ELSE '' END, " +
 				"'', '{}', now(), 'dead', now(), 'e'",
 			change: func(ctx context.Context) (int64, error) {
-				return changed(out.DiscardAll(ctx, outboxstore.Filter{State: outboxstore.Dead, Tenant: "meant", Limit: rows}))
+				return changed(out.DiscardAll(ctx, outboxstore.Filter{
+					State:  outboxstore.Dead,
+					Tenant: "meant",
+					Limit:  rows,
+				}))
 			},
 		},
 		// An accepted message replaces a row whose lease has expired. The other messages are duplicates.
@@ -150,7 +158,10 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 			change: func(ctx context.Context) (accepted int64, err error) {
 				var all []inboxstore.Envelope
 				for n := range rows {
-					all = append(all, inboxstore.Envelope{Consumer: "c", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(n+1), nil)}})
+					all = append(all, inboxstore.Envelope{
+						Consumer: "c",
+						Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(n+1), nil)},
+					})
 				}
 
 				results, err := in.AcceptOwn(ctx, all...)

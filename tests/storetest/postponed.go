@@ -21,7 +21,12 @@ func (b *storedBench) postponer() middleware.Postponer { return b.StoredStore.(m
 
 // postpone records a failed delivery and schedules its retry. For a message that the durable inbox
 // delivered, ctx must be the message's context.
-func (b *storedBench) postpone(t *testing.T, ctx context.Context, p inbox.Postponed, pause time.Duration) (attempts int) {
+func (b *storedBench) postpone(
+	t *testing.T,
+	ctx context.Context,
+	p inbox.Postponed,
+	pause time.Duration,
+) (attempts int) {
 	t.Helper()
 	attempts, wait, err := b.postponer().Postpone(ctx, p, retryAfter(pause))
 	require.NoError(t, err)
@@ -31,14 +36,27 @@ func (b *storedBench) postpone(t *testing.T, ctx context.Context, p inbox.Postpo
 
 // failed returns a broker delivery whose handler has failed.
 func failed(id string) inbox.Postponed {
-	return inbox.Postponed{Key: plainKey(id), UUID: id, Topic: "orders", Payload: []byte("payload of " + id), Error: "away"}
+	return inbox.Postponed{
+		Key:     plainKey(id),
+		UUID:    id,
+		Topic:   "orders",
+		Payload: []byte("payload of " + id),
+		Error:   "away",
+	}
 }
 
 // redelivered returns the Postponed value for a message that the durable inbox delivered and whose
 // handler failed.
 func redelivered(t *testing.T, msg *message.Message) inbox.Postponed {
 	t.Helper()
-	return inbox.Postponed{Key: keyOf(t, msg), UUID: msg.UUID, Topic: "orders", Payload: msg.Payload, Metadata: msg.Metadata, Error: "away"}
+	return inbox.Postponed{
+		Key:      keyOf(t, msg),
+		UUID:     msg.UUID,
+		Topic:    "orders",
+		Payload:  msg.Payload,
+		Metadata: msg.Metadata,
+		Error:    "away",
+	}
 }
 
 // A retry has the same ID, payload, metadata and key as the original delivery, and is processed

@@ -26,7 +26,10 @@ func failedWithKey(id, orderingKey string) inbox.Postponed {
 // routed returns the context with which a router's handler calls the store.
 func (b *storedBench) routed(ctx context.Context, details delivery.Details) context.Context {
 	details.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
-	d := &delivery.Delivery{Context: ctx, Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: b}, Subscription: ctx}}
+	d := &delivery.Delivery{
+		Context:  ctx,
+		Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: b}, Subscription: ctx},
+	}
 	return delivery.WithStoreOptions(d, details)
 }
 
@@ -43,7 +46,14 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 	b.take(t, accepted)
 
 	require.NoError(t, b.Bury(b.routed(t.Context(), delivery.Details{UUID: "dead", OrderingKey: "dead"}),
-		inbox.Dead{Consumer: consumer, MessageID: "dead", Topic: "orders", Payload: failed("dead").Payload, Error: "failed", Attempts: 1}))
+		inbox.Dead{
+			Consumer:  consumer,
+			MessageID: "dead",
+			Topic:     "orders",
+			Payload:   failed("dead").Payload,
+			Error:     "failed",
+			Attempts:  1,
+		}))
 
 	var calls sync.WaitGroup
 	defer calls.Wait()

@@ -36,12 +36,30 @@ func TestA14_ReadingWaitsForNoWriter(t *testing.T) {
 	for name, read := range map[string]func(context.Context) error{
 		"check the inbox":  in.Check,
 		"check the outbox": out.Check,
-		"stored messages":  func(ctx context.Context) error { _, err := in.Stored(ctx, "c"); return err },
-		"consumers":        func(ctx context.Context) error { _, err := in.StoredConsumers(ctx); return err },
-		"failing messages": func(ctx context.Context) error { _, err := in.Failing(ctx, inboxstore.DeadFilter{}); return err },
-		"dead messages":    func(ctx context.Context) error { _, err := in.ListDead(ctx, inboxstore.DeadFilter{}); return err },
-		"outbox statistic": func(ctx context.Context) error { _, err := out.Stats(ctx); return err },
-		"outbox rows":      func(ctx context.Context) error { _, err := out.List(ctx, outboxstore.Filter{}); return err },
+		"stored messages": func(ctx context.Context) error {
+			_, err := in.Stored(ctx, "c")
+			return err
+		},
+		"consumers": func(ctx context.Context) error {
+			_, err := in.StoredConsumers(ctx)
+			return err
+		},
+		"failing messages": func(ctx context.Context) error {
+			_, err := in.Failing(ctx, inboxstore.DeadFilter{})
+			return err
+		},
+		"dead messages": func(ctx context.Context) error {
+			_, err := in.ListDead(ctx, inboxstore.DeadFilter{})
+			return err
+		},
+		"outbox statistic": func(ctx context.Context) error {
+			_, err := out.Stats(ctx)
+			return err
+		},
+		"outbox rows": func(ctx context.Context) error {
+			_, err := out.List(ctx, outboxstore.Filter{})
+			return err
+		},
 	} {
 		require.NoError(t, read(t.Context()), name)
 	}

@@ -68,10 +68,18 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B1_AcceptedEnvelopeIsReturned", run: acceptedEnvelopeIsReturned},
 		{name: "B1_HandledMessageIsAlreadyAccepted", run: handledMessageIsAlreadyAccepted},
 		{name: "B1_DuplicateOfAnOpenAcceptWaits", run: duplicateOfAnOpenAcceptWaits, omit: singleWriter},
-		{name: "B1_DuplicateOfAMessageThatIsBeingHandledDoesNotWait", run: duplicateOfAMessageThatIsBeingHandledDoesNotWait, omit: singleWriter},
+		{
+			name: "B1_DuplicateOfAMessageThatIsBeingHandledDoesNotWait",
+			run:  duplicateOfAMessageThatIsBeingHandledDoesNotWait,
+			omit: singleWriter,
+		},
 		{name: "B2_RollbackLeavesNothingAccepted", run: rollbackLeavesNothingAccepted},
 		{name: "B2_CallersTransactionAccepts", run: callersTransactionAccepts, omit: !h.Features.SQL},
-		{name: "B2_OwnTransactionWhateverTheContextCarries", run: ownAcceptWhateverTheContextCarries, omit: singleWriter},
+		{
+			name: "B2_OwnTransactionWhateverTheContextCarries",
+			run:  ownAcceptWhateverTheContextCarries,
+			omit: singleWriter,
+		},
 		{name: "B3_AnyNumberOfSeveralConsumers", run: anyNumberOfSeveralConsumers},
 		{name: "B3_OppositeOrderCannotDeadlock", run: oppositeAcceptsCannotDeadlock},
 		{name: "C2_EveryFaultIsNamedBeforeAnythingIsWritten", run: everyFaultIsNamedBeforeAnythingIsWritten},
@@ -111,9 +119,17 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B6_UndecodableMessageIsDead", run: undecodableMessageIsDead, omit: !h.Features.SQL},
 		{name: "B6_PurgeTakesCopiesOfHandledMessages", run: purgeTakesCopiesOfHandledMessages},
 		{name: "B7_MessagesBehindAFailedOneAreGivenUp", run: messagesBehindAFailedOneAreGivenUp, omit: !h.Features.SQL},
-		{name: "B7_OperatorDecidesAboutWaitingMessages", run: operatorDecidesAboutWaitingMessages, omit: !h.Features.SQL},
+		{
+			name: "B7_OperatorDecidesAboutWaitingMessages",
+			run:  operatorDecidesAboutWaitingMessages,
+			omit: !h.Features.SQL,
+		},
 		{name: "B7_OrderedMessageIsGivenUp", run: orderedMessageIsGivenUp, omit: !h.Features.SQL},
-		{name: "B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp", run: messageWhoseKeyIsBeingHandledIsNotGivenUp, omit: !h.Features.SQL},
+		{
+			name: "B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp",
+			run:  messageWhoseKeyIsBeingHandledIsNotGivenUp,
+			omit: !h.Features.SQL,
+		},
 	}
 
 	for _, test := range tests {
@@ -170,14 +186,22 @@ func (b *storedBench) requireStored(t testing.TB, want inboxstore.Stored) {
 // quick returns a subscriber configuration with short poll and retry intervals.
 func quick() inboxstore.SubscriberConfig {
 	return inboxstore.SubscriberConfig{
-		Workers: 1, Poll: 5 * time.Millisecond, Lease: time.Minute, MinRetry: time.Millisecond, MaxRetry: 2 * time.Millisecond,
+		Workers:      1,
+		Poll:         5 * time.Millisecond,
+		Lease:        time.Minute,
+		MinRetry:     time.Millisecond,
+		MaxRetry:     2 * time.Millisecond,
 		CloseTimeout: time.Second,
 	}
 }
 
 // subscribe subscribes to the consumer's durable inbox. The subscription ends when unsubscribe is
 // called or the test finishes.
-func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig) (messages <-chan *message.Message, unsubscribe func()) {
+func subscribe(
+	t testing.TB,
+	store StoredStore,
+	cfg inboxstore.SubscriberConfig,
+) (messages <-chan *message.Message, unsubscribe func()) {
 	t.Helper()
 
 	s, err := inboxstore.NewSubscriber(store, cfg)
@@ -199,7 +223,11 @@ func awaitDelivery(t testing.TB, messages <-chan *message.Message) *message.Mess
 // receiveExpiring returns a delivery whose lease expires within twice the returned duration, because
 // renewals end at HandleTimeout. The claim and the start must also fit into that duration, so it grows
 // on a slow machine.
-func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg *message.Message, used time.Duration, unsubscribe func()) {
+func receiveExpiring(
+	t *testing.T,
+	store StoredStore,
+	lease time.Duration,
+) (msg *message.Message, used time.Duration, unsubscribe func()) {
 	t.Helper()
 
 	for ; ; lease *= 2 {
@@ -231,7 +259,11 @@ func keyOf(t testing.TB, msg *message.Message) inbox.Key {
 
 // handle simulates the middleware for one delivery. In one transaction, it writes the inbox row,
 // calls the function also if it is not nil, and records an effect.
-func (b *storedBench) handle(store StoredStore, key inbox.Key, also func(ctx context.Context) error) (outcome inbox.Outcome, err error) {
+func (b *storedBench) handle(
+	store StoredStore,
+	key inbox.Key,
+	also func(ctx context.Context) error,
+) (outcome inbox.Outcome, err error) {
 	err = store.UnitOfWork().Do(context.Background(), func(ctx context.Context) (err error) {
 		outcome, err = store.TryBegin(ctx, key)
 		if err != nil {

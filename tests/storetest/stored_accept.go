@@ -51,7 +51,8 @@ func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 	otherConsumer := parcel("stored")
 	otherConsumer.Consumer = "audit"
 
-	results := b.take(t, parcel("z"), parcel("stored"), sameKey, parcel("a"), otherTenant, otherTopic, otherConsumer, parcel("z"), sameKey)
+	results := b.take(t, parcel("z"), parcel("stored"), sameKey, parcel("a"), otherTenant, otherTopic, otherConsumer,
+		parcel("z"), sameKey)
 
 	stored, outcomes := acceptedIDs(results)
 	assert.Equal(t, []inboxstore.Outcome{yes, no, no, yes, yes, no, yes, no, no}, outcomes)
@@ -91,7 +92,10 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 	again.Envelope.Message = e.Message
 	assert.Equal(t, e, again.Envelope)
 
-	bare := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage("bare", nil)}}
+	bare := inboxstore.Envelope{
+		Consumer: consumer,
+		Envelope: outboxstore.Envelope{Message: message.NewMessage("bare", nil)},
+	}
 	b.take(t, bare)
 	assert.Equal(t, consumer, b.take(t, bare)[0].Envelope.Topic, "without a topic it is the consumer's name")
 }

@@ -71,7 +71,12 @@ func deadMessageMayComeAgain(t *testing.T, b *storedBench) {
 func (b *storedBench) bury(t *testing.T, msg *message.Message) {
 	t.Helper()
 	require.NoError(t, b.Bury(msg.Context(), inbox.Dead{
-		Consumer: consumer, MessageID: msg.UUID, Topic: "orders", Payload: msg.Payload, Metadata: msg.Metadata, Error: "no use",
+		Consumer:  consumer,
+		MessageID: msg.UUID,
+		Topic:     "orders",
+		Payload:   msg.Payload,
+		Metadata:  msg.Metadata,
+		Error:     "no use",
 	}))
 	msg.Ack()
 }
@@ -154,7 +159,13 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	b.bury(t, awaitDelivery(t, messages))
 
 	last := message.Metadata{"content-type": "text/new"}
-	require.NoError(t, b.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "orders", Metadata: last, Error: "no use"}))
+	require.NoError(t, b.Bury(t.Context(), inbox.Dead{
+		Consumer:  consumer,
+		MessageID: "a",
+		Topic:     "orders",
+		Metadata:  last,
+		Error:     "no use",
+	}))
 	letters := b.StoredStore.(DeadLetters)
 
 	rows, err := letters.ListDead(t.Context(), inboxstore.DeadFilter{})
@@ -212,7 +223,11 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 
-	n, err = b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, purgeLimit)
+	n, err = b.Purge(t.Context(), inboxstore.Retention{
+		Processed: time.Microsecond,
+		Stored:    time.Microsecond,
+		Dead:      time.Microsecond,
+	}, purgeLimit)
 	require.NoError(t, err)
 	assert.Zero(t, n)
 
@@ -298,7 +313,8 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 		return outcome
 	}
 
-	for lease := minLease; handle(lease) != inbox.Fresh; { // on a slow machine, the lease may expire before the handler starts
+	// On a slow machine, the lease may expire before the handler starts.
+	for lease := minLease; handle(lease) != inbox.Fresh; {
 		lease *= 4
 	}
 

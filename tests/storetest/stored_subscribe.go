@@ -39,7 +39,8 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	key := keyOf(t, msg)
 	assert.Equal(t, "t", key.Tenant)
 	assert.Equal(t, "k", key.IdempotencyKey)
-	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=", "the lease token is not printed")
+	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=",
+		"the lease token is not printed")
 
 	if seer, ok := b.StoredStore.(Seer); ok {
 		seen, err := seer.Seen(t.Context(), key)
@@ -304,7 +305,11 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 }
 
 func claimStopsAtAGapInAKey(t *testing.T, b *storedBench) {
-	queue := outboxstore.NewQueue(b.work, outboxstore.QueueConfig{Package: "storetest", Statements: "stored.sql", Scope: consumer})
+	queue := outboxstore.NewQueue(b.work, outboxstore.QueueConfig{
+		Package:    "storetest",
+		Statements: "stored.sql",
+		Scope:      consumer,
+	})
 	b.requireClaimStopsAtAGap(t, queue, "inbox_stored", func(e outboxstore.Envelope) {
 		b.take(t, inboxstore.Envelope{Consumer: consumer, Envelope: e})
 	})

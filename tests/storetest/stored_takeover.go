@@ -27,7 +27,8 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 
 	begin := func(end error, others ...inbox.Key) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-			outcomes, err := b.TryBeginBatch(ctx, append([]inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)}, others...))
+			outcomes, err := b.TryBeginBatch(ctx,
+				append([]inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)}, others...))
 			require.NoError(t, err)
 			assert.NotEqual(t, inbox.Fresh, outcomes[0])
 			assert.Equal(t, inbox.Fresh, outcomes[1])

@@ -68,7 +68,10 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 		EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
 	})
 	for _, row := range dead {
-		_, err = editor.EditDead(t.Context(), row.Seq, inboxstore.Edit{Metadata: map[string]string{"a": "b"}, By: "operator"})
+		_, err = editor.EditDead(t.Context(), row.Seq, inboxstore.Edit{
+			Metadata: map[string]string{"a": "b"},
+			By:       "operator",
+		})
 		require.NoError(t, err)
 		msg = awaitDelivery(t, messages)
 		require.Equal(t, message.Metadata{"a": "b"}, msg.Metadata)

@@ -46,7 +46,8 @@ type database struct {
 	parts    bool // the tables are partitioned
 	pooler   bool // connect through PgBouncer
 	stores   bool // skip the unit-of-work suite, because only the stores' statements matter
-	rare     bool // run the suites only with WATERMILL_INBOX_FULL; other configurations or the tests over modes cover it
+	// run the suites only with WATERMILL_INBOX_FULL; other configurations or the tests over modes cover it.
+	rare bool
 }
 
 var (
@@ -56,7 +57,13 @@ var (
 		Waiting: `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`,
 	}
 	unprepared = []uow.SQLOption{uow.Unprepared()}
-	renamed    = dialect.Names{Inbox: "taken", Stored: "kept", Failures: "failed", Outbox: "sent", Version: "taken_version"}
+	renamed    = dialect.Names{
+		Inbox:    "taken",
+		Stored:   "kept",
+		Failures: "failed",
+		Outbox:   "sent",
+		Version:  "taken_version",
+	}
 )
 
 // processed returns a query that counts the inbox rows of processed messages.
@@ -89,29 +96,161 @@ var databases = []database{
 	{name: "sqlite", driver: "sqlite", dialect: dialect.SQLite, features: sqlite},
 	{name: "sqlite sqlx", driver: "sqlite", dialect: dialect.SQLite, features: sqlite, sqlx: true, rare: true},
 	{name: "sqlite pool of one", driver: "sqlite", dialect: dialect.SQLite, features: single(sqlite)},
-	{name: "sqlite other names", driver: "sqlite", dialect: dialect.SQLite.WithNames(renamed), features: named(sqlite), rare: true},
+	{
+		name:     "sqlite other names",
+		driver:   "sqlite",
+		dialect:  dialect.SQLite.WithNames(renamed),
+		features: named(sqlite),
+		rare:     true,
+	},
 	{name: "pq", driver: "postgres", dialect: dialect.Postgres, features: postgres, rare: true},
 	{name: "pq sqlx", driver: "postgres", dialect: dialect.Postgres, features: postgres, sqlx: true, rare: true},
 	{name: "pq pool of one", driver: "postgres", dialect: dialect.Postgres, features: single(postgres), rare: true},
-	{name: "pq other names", driver: "postgres", dialect: dialect.Postgres.WithNames(renamed), features: named(postgres), sqlx: true},
-	{name: "pq repeatable read", driver: "postgres", dialect: dialect.Postgres, features: postgres, level: sql.LevelRepeatableRead},
-	{name: "pq serializable", driver: "postgres", dialect: dialect.Postgres, features: postgres, level: sql.LevelSerializable, rare: true},
-	{name: "pq unprepared", driver: "postgres", dialect: dialect.Postgres, features: blind(postgres), options: unprepared, stores: true, rare: true},
-	{name: "pq unprepared binary parameters", driver: "postgres", dialect: dialect.Postgres, features: blind(postgres), options: unprepared, binary: true, stores: true, rare: true},
+	{
+		name:     "pq other names",
+		driver:   "postgres",
+		dialect:  dialect.Postgres.WithNames(renamed),
+		features: named(postgres),
+		sqlx:     true,
+	},
+	{
+		name:     "pq repeatable read",
+		driver:   "postgres",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		level:    sql.LevelRepeatableRead,
+	},
+	{
+		name:     "pq serializable",
+		driver:   "postgres",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		level:    sql.LevelSerializable,
+		rare:     true,
+	},
+	{
+		name:     "pq unprepared",
+		driver:   "postgres",
+		dialect:  dialect.Postgres,
+		features: blind(postgres),
+		options:  unprepared,
+		stores:   true,
+		rare:     true,
+	},
+	{
+		name:     "pq unprepared binary parameters",
+		driver:   "postgres",
+		dialect:  dialect.Postgres,
+		features: blind(postgres),
+		options:  unprepared,
+		binary:   true,
+		stores:   true,
+		rare:     true,
+	},
 	{name: "pgx least privileges", driver: "pgx", dialect: dialect.Postgres, features: restricted(postgres)},
-	{name: "pgx sqlx pool of one", driver: "pgx", dialect: dialect.Postgres, features: single(postgres), sqlx: true, rare: true},
-	{name: "pgx partitioned tables", driver: "pgx", dialect: dialect.Postgres, features: postgres, parts: true, stores: true, rare: true},
-	{name: "pgx repeatable read", driver: "pgx", dialect: dialect.Postgres, features: postgres, level: sql.LevelRepeatableRead, rare: true},
-	{name: "pgx serializable", driver: "pgx", dialect: dialect.Postgres, features: postgres, level: sql.LevelSerializable, rare: true},
-	{name: "pgx native", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeCacheStatement, rare: true},
-	{name: "pgx native pool of one", dialect: dialect.Postgres, features: single(postgres), mode: pgx.QueryExecModeCacheStatement},
-	{name: "pgx native serializable", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeCacheStatement, level: sql.LevelSerializable},
-	{name: "pgx native cache describe", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeCacheDescribe, stores: true, rare: true},
-	{name: "pgx native describe exec", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeDescribeExec, stores: true, rare: true},
-	{name: "pgx native exec", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeExec, stores: true, rare: true},
-	{name: "pgbouncer pq", driver: "postgres", dialect: dialect.Postgres, features: blind(postgres), options: unprepared, binary: true, pooler: true, stores: true},
-	{name: "pgbouncer pgx native", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeExec, pooler: true, stores: true},
-	{name: "pgx native simple protocol", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeSimpleProtocol, stores: true, rare: true},
+	{
+		name:     "pgx sqlx pool of one",
+		driver:   "pgx",
+		dialect:  dialect.Postgres,
+		features: single(postgres),
+		sqlx:     true,
+		rare:     true,
+	},
+	{
+		name:     "pgx partitioned tables",
+		driver:   "pgx",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		parts:    true,
+		stores:   true,
+		rare:     true,
+	},
+	{
+		name:     "pgx repeatable read",
+		driver:   "pgx",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		level:    sql.LevelRepeatableRead,
+		rare:     true,
+	},
+	{
+		name:     "pgx serializable",
+		driver:   "pgx",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		level:    sql.LevelSerializable,
+		rare:     true,
+	},
+	{
+		name:     "pgx native",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeCacheStatement,
+		rare:     true,
+	},
+	{
+		name:     "pgx native pool of one",
+		dialect:  dialect.Postgres,
+		features: single(postgres),
+		mode:     pgx.QueryExecModeCacheStatement,
+	},
+	{
+		name:     "pgx native serializable",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeCacheStatement,
+		level:    sql.LevelSerializable,
+	},
+	{
+		name:     "pgx native cache describe",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeCacheDescribe,
+		stores:   true,
+		rare:     true,
+	},
+	{
+		name:     "pgx native describe exec",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeDescribeExec,
+		stores:   true,
+		rare:     true,
+	},
+	{
+		name:     "pgx native exec",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeExec,
+		stores:   true,
+		rare:     true,
+	},
+	{
+		name:     "pgbouncer pq",
+		driver:   "postgres",
+		dialect:  dialect.Postgres,
+		features: blind(postgres),
+		options:  unprepared,
+		binary:   true,
+		pooler:   true,
+		stores:   true,
+	},
+	{
+		name:     "pgbouncer pgx native",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeExec,
+		pooler:   true,
+		stores:   true,
+	},
+	{
+		name:     "pgx native simple protocol",
+		dialect:  dialect.Postgres,
+		features: postgres,
+		mode:     pgx.QueryExecModeSimpleProtocol,
+		stores:   true,
+		rare:     true,
+	},
 }
 
 // suites lists the configurations that are enabled for this run.
@@ -122,14 +261,29 @@ var suites = slices.DeleteFunc(slices.Clone(databases), func(d database) bool {
 // firstRelease returns a custom dialect copied from the first release. The stores must pass its statements their
 // original arguments, and skip features for which it has no statements.
 func firstRelease(d dialect.Dialect, directory string) dialect.Dialect {
-	return dialect.Dialect{Name: d.Name, SQL: testdata.ReleasedSQL("first_release", directory), Migrations: d.Migrations, Classify: d.Classify}
+	return dialect.Dialect{
+		Name:       d.Name,
+		SQL:        testdata.ReleasedSQL("first_release", directory),
+		Migrations: d.Migrations,
+		Classify:   d.Classify,
+	}
 }
 
 // modes returns the configurations that differ in their statements or in how the driver sends them.
 func modes() (ways []database) {
 	ways = []database{
-		{name: "sqlite as in the first release", driver: "sqlite", dialect: firstRelease(dialect.SQLite, "sqlite"), features: sqlite},
-		{name: "pgx as in the first release", driver: "pgx", dialect: firstRelease(dialect.Postgres, "postgres"), features: postgres},
+		{
+			name:     "sqlite as in the first release",
+			driver:   "sqlite",
+			dialect:  firstRelease(dialect.SQLite, "sqlite"),
+			features: sqlite,
+		},
+		{
+			name:     "pgx as in the first release",
+			driver:   "pgx",
+			dialect:  firstRelease(dialect.Postgres, "postgres"),
+			features: postgres,
+		},
 	}
 
 	known := map[string]bool{}
@@ -225,7 +379,9 @@ func TestUnitOfWork(t *testing.T) {
 	}
 
 	t.Run("memory", func(t *testing.T) {
-		storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{New: func(testing.TB) *uow.UnitOfWork { return uow.NewMemory() }})
+		storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{New: func(testing.TB) *uow.UnitOfWork {
+			return uow.NewMemory()
+		}})
 	})
 }
 

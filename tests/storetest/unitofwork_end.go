@@ -230,9 +230,21 @@ func functionEnds(t *testing.T, b *bench) {
 	}{
 		{name: "committed, nobody knows", commit: true, want: []error{uow.ErrEnded}},
 		{name: "committed", commit: true, confirm: confirmCommitted, committed: true},
-		{name: "committed and failed", commit: true, confirm: confirmCommitted, result: errPlanned, want: []error{errPlanned}, committed: true},
+		{
+			name:      "committed and failed",
+			commit:    true,
+			confirm:   confirmCommitted,
+			result:    errPlanned,
+			want:      []error{errPlanned},
+			committed: true,
+		},
 		{name: "rolled back", confirm: confirmRolledBack, want: []error{uow.ErrEnded}},
-		{name: "rolled back and failed", confirm: confirmRolledBack, result: errPlanned, want: []error{errPlanned, uow.ErrEnded}},
+		{
+			name:    "rolled back and failed",
+			confirm: confirmRolledBack,
+			result:  errPlanned,
+			want:    []error{errPlanned, uow.ErrEnded},
+		},
 		{
 			name:    "no answer",
 			commit:  true,

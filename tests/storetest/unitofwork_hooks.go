@@ -36,16 +36,26 @@ func afterRollback(t *testing.T, b *bench) {
 		require.NoError(t, b.work.AfterEnd(ctx, func(committed bool) { ended = append(ended, committed) }))
 	}
 
-	_ = b.work.Do(t.Context(), func(ctx context.Context) error { register(ctx); return errPlanned })
+	_ = b.work.Do(t.Context(), func(ctx context.Context) error {
+		register(ctx)
+		return errPlanned
+	})
 	require.Equal(t, []bool{false}, ended)
 
 	require.Panics(t, func() {
-		_ = b.work.Do(t.Context(), func(ctx context.Context) error { register(ctx); panic("planned") })
+		_ = b.work.Do(t.Context(), func(ctx context.Context) error {
+			register(ctx)
+			panic("planned")
+		})
 	})
 	require.Equal(t, []bool{false, false}, ended)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	_ = b.work.Do(ctx, func(ctx context.Context) error { register(ctx); cancel(); return nil })
+	_ = b.work.Do(ctx, func(ctx context.Context) error {
+		register(ctx)
+		cancel()
+		return nil
+	})
 	require.Equal(t, []bool{false, false, false}, ended)
 }
 
@@ -64,18 +74,30 @@ func afterSavepoint(t *testing.T, b *bench) {
 		note(ctx, "before")
 		require.Error(t, b.work.Do(ctx, func(ctx context.Context) error {
 			note(ctx, "undone")
-			require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error { note(ctx, "undone with it"); return nil }))
+			require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error {
+				note(ctx, "undone with it")
+				return nil
+			}))
 			return errPlanned
 		}))
 
 		require.Equal(t, []string{"undone with it", "undone"}, ended, "the hooks run when the savepoint is rolled back")
 
-		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error { note(ctx, "inner"); return nil }))
+		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error {
+			note(ctx, "inner")
+			return nil
+		}))
 		note(ctx, "after")
 		return nil
 	}))
 
-	require.Equal(t, []string{"undone with it", "undone", "after committed", "inner committed", "before committed"}, ended)
+	require.Equal(t, []string{
+		"undone with it",
+		"undone",
+		"after committed",
+		"inner committed",
+		"before committed",
+	}, ended)
 }
 
 func afterNothing(t *testing.T, b *bench) {
