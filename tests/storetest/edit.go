@@ -27,7 +27,7 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
 
-	messages, _ := subscribe(t, store, quick())
+	messages, _ := subscribe(t, store, fastPolling())
 	changed, err := store.EditDead(t.Context(), dead[0].Seq, inbox.Edit{Payload: []byte(`{"rate":1}`), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
@@ -117,7 +117,7 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 		require.Zero(t, changed.Changed, "the message is no longer dead")
 
 		if text == "first" { // process and purge the message, so that it can become dead again
-			s, err := inboxstore.NewSubscriber(store, quick())
+			s, err := inboxstore.NewSubscriber(store, fastPolling())
 			require.NoError(t, err)
 			messages, err := s.Subscribe(t.Context(), "auditing")
 			require.NoError(t, err)

@@ -13,9 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// summary checks the timestamps of the failure groups, and returns one line for each group without
+// summarizeGroups checks the timestamps of the failure groups, and returns one line for each group without
 // them.
-func summary(t *testing.T, found inbox.Failures, err error) (lines []string) {
+func summarizeGroups(t *testing.T, found inbox.Failures, err error) (lines []string) {
 	t.Helper()
 
 	require.NoError(t, err)
@@ -69,7 +69,7 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 		"billing: order #: rate is missing: 3 dead, 1 failing, last c",
 		"mailing: order #: rate is missing: 1 dead, 0 failing, last a0",
 		"billing: no customer #: 1 dead, 0 failing, last b",
-	}, summary(t, found, err))
+	}, summarizeGroups(t, found, err))
 
 	require.Equal(t, "order 12: rate is missing", found.Groups[0].LastError)
 	require.Zero(t, found.Groups[0].Seq, "a message that fails is named by its id")
@@ -84,10 +84,10 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 			Group:    group,
 		})
 		require.Equal(t, []string{"billing: order #: rate is missing: 3 dead, 0 failing, last a2"},
-			summary(t, found, err))
+			summarizeGroups(t, found, err))
 
 		found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Age: time.Hour})
-		require.Empty(t, summary(t, found, err))
+		require.Empty(t, summarizeGroups(t, found, err))
 	})
 
 	t.Run("messages are listed by group", func(t *testing.T) {
@@ -124,7 +124,7 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 		require.Equal(t, []string{
 			"billing: order #: rate is missing: 0 dead, 1 failing, last c",
 			"billing: no customer #: 1 dead, 0 failing, last b",
-		}, summary(t, found, err), "the replayed messages have not failed since")
+		}, summarizeGroups(t, found, err), "the replayed messages have not failed since")
 	})
 
 	t.Run("an invalid group is rejected", func(t *testing.T) {
@@ -184,7 +184,7 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 	require.NoError(t, err)
 
 	found, err := store.FailureGroups(t.Context(), outboxstore.Filter{})
-	require.Len(t, summary(t, found, err), 1)
+	require.Len(t, summarizeGroups(t, found, err), 1)
 
 	g := found.Groups[0]
 	require.Equal(t, "orders", g.Topic)
@@ -194,7 +194,7 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 
 	t.Run("the tenant and the ordering key are ignored", func(t *testing.T) {
 		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other", OrderingKey: "other"})
-		require.Len(t, summary(t, found, err), 1)
+		require.Len(t, summarizeGroups(t, found, err), 1)
 	})
 
 	t.Run("messages are listed by group", func(t *testing.T) {
@@ -209,13 +209,13 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 		require.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
 
 		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
-		require.Len(t, summary(t, found, err), 1)
+		require.Len(t, summarizeGroups(t, found, err), 1)
 		require.Equal(t, 0, found.Groups[0].Dead)
 		require.Equal(t, 2, found.Groups[0].Failing, "the requeued messages have not been rejected since")
 	})
 
 	t.Run("another topic has no groups", func(t *testing.T) {
 		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "others"})
-		require.Empty(t, summary(t, found, err))
+		require.Empty(t, summarizeGroups(t, found, err))
 	})
 }

@@ -147,7 +147,8 @@ func query[T any](ctx context.Context, work *uow.UnitOfWork, statement string) (
 // encoding.
 func (b *bench) effect(ctx context.Context, name string) error {
 	if b.SQL {
-		return b.exec(ctx, fmt.Sprintf(`INSERT INTO storetest_effects (name) VALUES ('%s')`, hex.EncodeToString([]byte(name))))
+		encoded := hex.EncodeToString([]byte(name))
+		return b.exec(ctx, fmt.Sprintf(`INSERT INTO storetest_effects (name) VALUES ('%s')`, encoded))
 	}
 
 	return b.work.AfterEnd(ctx, func(committed bool) {
@@ -239,20 +240,20 @@ func requireBlocked[T any](t *testing.T, b *bench, done ...<-chan T) {
 		case v := <-c:
 			require.Fail(t, "did not wait", "%v", v)
 		case <-timeout:
-			timeout = closed // all channels share one timeout
+			timeout = expiredTimer // all channels share one timeout
 		}
 	}
 }
 
-// closed acts as a timer that has already expired.
-var closed = func() <-chan time.Time {
+// expiredTimer acts as a timer that has already expired.
+var expiredTimer = func() <-chan time.Time {
 	c := make(chan time.Time)
 	close(c)
 	return c
 }()
 
-// ask runs fn in a new goroutine and returns a channel that receives its result.
-func ask[T any](fn func() T) <-chan T {
+// inBackground runs fn in a new goroutine and returns a channel that receives its result.
+func inBackground[T any](fn func() T) <-chan T {
 	result := make(chan T, 1)
 	go func() { result <- fn() }()
 	return result

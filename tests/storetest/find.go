@@ -28,7 +28,11 @@ type FindingInbox interface {
 	StoredStore
 	middleware.LeaseStore
 	DeadLetters
-	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error)
+	Postpone(
+		ctx context.Context,
+		p inbox.Postponed,
+		pause func(attempts int) time.Duration,
+	) (attempts int, wait time.Duration, err error)
 	FailureGroups(ctx context.Context, filter inboxstore.DeadFilter) (inbox.Failures, error)
 	EditDead(ctx context.Context, seq int64, m inbox.Edit) (inboxstore.Changed, error)
 	ReadEdited(ctx context.Context, seq int64) (inboxstore.EditedRow, error)
@@ -110,8 +114,8 @@ func Find(t *testing.T, h FindHarness) {
 	})
 }
 
-// variable matches the timestamps and sequence numbers in the description of a finding.
-var variable = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|#\d+`)
+// timestampOrSeq matches the timestamps and sequence numbers in the description of a finding.
+var timestampOrSeq = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|#\d+`)
 
 // requireFound checks the descriptions that a lookup returns. It replaces timestamps with T and
 // sequence numbers with N before comparing.
@@ -123,7 +127,7 @@ func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 
 	var got []string
 	for _, f := range found {
-		got = append(got, variable.ReplaceAllStringFunc(f.String(), func(text string) string {
+		got = append(got, timestampOrSeq.ReplaceAllStringFunc(f.String(), func(text string) string {
 			if text[0] == '#' {
 				return "#N"
 			}
@@ -185,7 +189,7 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 
 	accept := func(t *testing.T, id string, due time.Time) {
 		t.Helper()
-		e := parcel(id)
+		e := inboxEnvelope(id)
 		e.DueAt = due
 		_, err := store.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
@@ -292,7 +296,7 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 		accept(t, "accepted", time.Time{})
 		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for consumer billing (#N), due since T")
 
-		messages, _ := subscribe(t, store, quick())
+		messages, _ := subscribe(t, store, fastPolling())
 		held := awaitDelivery(t, messages)
 		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in consumer billing, leased until T")
 
@@ -393,7 +397,7 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 	require.Equal(t, inbox.Fresh, outcome)
 	require.Zero(t, first)
 
-	e := parcel("accepted")
+	e := inboxEnvelope("accepted")
 	e.IdempotencyKey = "l"
 	_, err := store.AcceptOwn(t.Context(), e)
 	require.NoError(t, err)

@@ -82,34 +82,34 @@ func Inbox(t *testing.T, h InboxHarness) {
 		{name: "A1_LongestIdsAreNotCut", run: longestIds},
 		{name: "A2_BusinessKeyIsASecondIdentity", run: businessKey},
 		{name: "A2_BusinessKeyOfAFailedMessageIsFree", run: businessKeyIsFree},
-		{name: "A3_RowAndEffectStandOrFallTogether", run: together},
+		{name: "A3_RowAndEffectStandOrFallTogether", run: rowAndEffectAreAtomic},
 		{name: "A3_SwallowedSQLErrorIsNoHalfSuccess", run: swallowedError, omit: !h.Features.SQL},
 		{name: "A3_FailedCommitIsNoSuccess", run: failedCommit, omit: !h.Features.DeferredKeys},
 		{name: "A3_NoTransactionIsLoud", run: noTransaction},
-		{name: "A4_ProcessedIsSkippedHoweverOften", run: processed},
-		{name: "A4_DeadRunsAgain", run: dead},
+		{name: "A4_ProcessedIsSkippedHoweverOften", run: processedMessageIsSkipped},
+		{name: "A4_DeadRunsAgain", run: deadMessageRunsAgain},
 		{name: "A4_DeadRevivedKeepsItsBusinessKey", run: deadBusinessKey},
 		{name: "A4_BuryLeavesAHandledMessageAlone", run: buryHandled},
-		{name: "A4_SeenKnowsWhatIsProcessed", run: seen},
-		{name: "A4_SeenNeitherWaitsNorJoins", run: seenBeside, omit: singleConnection},
-		{name: "A4_BatchFiltersDuplicates", run: batch, omit: !hasBatches},
+		{name: "A4_SeenKnowsWhatIsProcessed", run: seenReportsProcessedMessages},
+		{name: "A4_SeenNeitherWaitsNorJoins", run: seenNeitherWaitsNorJoins, omit: singleConnection},
+		{name: "A4_BatchFiltersDuplicates", run: batchFiltersDuplicates, omit: !hasBatches},
 		{name: "A5_BatchThatFailsLeavesNoRow", run: batchFails, omit: !hasBatches},
 		{name: "A6_BatchWaitsForADelivery", run: batchWaits, omit: !hasBatches || !h.Features.SQL || singleConnection},
 		{name: "A6_BatchesAtOnce", run: batchesAtOnce, omit: !hasBatches},
-		{name: "D6_TextInABatchIsOnlyText", run: batchText, omit: !hasBatches},
-		{name: "A11_BatchRefusesWhatNoDatabaseKeeps", run: batchFaults, omit: !hasBatches},
-		{name: "A5_HandlerThatFailsLeavesNoRow", run: abandoned},
-		{name: "B6_FailuresAreCountedOutsideTheTransaction", run: failures, omit: !hasDeadLetters},
-		{name: "B6_FailureWaitsForNoDelivery", run: failureBeside, omit: !hasDeadLetters || singleWriter},
-		{name: "B6_DeadMessageIsKeptWhole", run: deadKept, omit: !hasDeadLetters},
+		{name: "D6_TextInABatchIsOnlyText", run: batchTreatsTextAsData, omit: !hasBatches},
+		{name: "A11_BatchRefusesWhatNoDatabaseKeeps", run: invalidBatchIsRejected, omit: !hasBatches},
+		{name: "A5_HandlerThatFailsLeavesNoRow", run: failedHandlerLeavesNoRow},
+		{name: "B6_FailuresAreCountedOutsideTheTransaction", run: failuresAreCounted, omit: !hasDeadLetters},
+		{name: "B6_FailureWaitsForNoDelivery", run: failureDoesNotWait, omit: !hasDeadLetters || singleWriter},
+		{name: "B6_DeadMessageIsKeptWhole", run: deadMessageIsStoredWhole, omit: !hasDeadLetters},
 		{name: "B7_DeadMessagesAreListed", run: deadListed, omit: !hasDeadLetters},
 		{name: "B7_ReplayedMessageIsHandledOnce", run: deadReplayed, omit: !hasDeadLetters},
 		{name: "B7_ReplayInPagesComesToAnEnd", run: deadReplayedInPages, omit: !hasDeadLetters},
 		{name: "B7_BulkReplaySkipsReusedRows", run: bulkReplaySkipsReused, omit: !hasDeadLetters},
-		{name: "B7_ReplayAndDeliveryAtOnce", run: deadReplayedBeside, omit: !hasDeadLetters || singleConnection},
-		{name: "B7_ReplayBeginsAnew", run: deadBeginsAnew, omit: !hasDeadLetters},
+		{name: "B7_ReplayAndDeliveryAtOnce", run: replayWaitsForADelivery, omit: !hasDeadLetters || singleConnection},
+		{name: "B7_ReplayBeginsAnew", run: replayResetsFailures, omit: !hasDeadLetters},
 		{name: "B7_DiscardedMessageIsGone", run: deadDiscarded, omit: !hasDeadLetters},
-		{name: "B6_BuryWaitsForADelivery", run: buryBeside, omit: !hasDeadLetters || singleConnection},
+		{name: "B6_BuryWaitsForADelivery", run: buryWaitsForADelivery, omit: !hasDeadLetters || singleConnection},
 		{name: "A18_B7_HandledMessageIsNeverDeadAgain", run: deadForgotten, omit: !hasDeadLetters},
 		{name: "A18_FailuresArePurgedByAge", run: failuresPurged, omit: !hasDeadLetters},
 		{name: "A6_SecondWaitsAndSkips", run: secondSkips, omit: singleConnection},
@@ -121,15 +121,19 @@ func Inbox(t *testing.T, h InboxHarness) {
 		{name: "A6_LockTimeoutOfTheHandlerIsUntouched", run: lockTimeoutUntouched, omit: !h.Features.LockTimeout},
 		{name: "A7_UniqueViolationIsTheHandlers", run: uniqueViolation, omit: !h.Features.SQL},
 		{name: "A7_RowBehindTheSnapshot", run: behindSnapshot, omit: !h.Features.SQL || singleWriter},
-		{name: "A9_HandlerEndsTheTransactionItself", run: endsItself, omit: !h.Features.SQL},
+		{name: "A9_HandlerEndsTheTransactionItself", run: handlerEndsTheTransaction, omit: !h.Features.SQL},
 		{name: "A9_SharedTransactionIsCommittedByNobodyElse", run: sharedTransaction, omit: !hasShared},
-		{name: "A11_IdsThatNoDatabaseKeeps", run: refusedIds},
-		{name: "A16_JoinedRowIsTheOwners", run: joined, omit: !h.Features.SQL},
-		{name: "A18_PurgesByAgeInChunks", run: purge},
+		{name: "A11_IdsThatNoDatabaseKeeps", run: invalidKeysAreRejected},
+		{name: "A16_JoinedRowIsTheOwners", run: joinedRowBelongsToTheOwner, omit: !h.Features.SQL},
+		{name: "A18_PurgesByAgeInChunks", run: purgeDeletesInChunks},
 		{name: "A18_PurgeSparesWhatIsUnderWay", run: purgeUnderWay, omit: singleWriter},
-		{name: "F9_ForgottenMessagesAreHandledAgain", run: forgotten, omit: !canForget || !hasDeadLetters},
+		{
+			name: "F9_ForgottenMessagesAreHandledAgain",
+			run:  forgottenMessagesRunAgain,
+			omit: !canForget || !hasDeadLetters,
+		},
 		{name: "D6_TextFromOutsideIsOnlyText", run: hostileText},
-		{name: "A14_CheckAcceptsMigratedTables", run: check},
+		{name: "A14_CheckAcceptsMigratedTables", run: checkAcceptsMigratedTables},
 	}
 
 	for _, test := range tests {
@@ -181,7 +185,7 @@ func (b *inboxBench) requireInvariant(t *testing.T) {
 	effects := b.effects(t)
 	for name, n := range effects {
 		require.Equal(t, 1, n, "effects of %q: double=%d", name, n-1)
-		outcome, err := b.look(decode(name))
+		outcome, err := b.probeOutcome(keyOfEffect(name))
 		require.NoError(t, err)
 		require.Equal(t, inbox.Duplicate, outcome, "%q has an effect, but no row", name)
 	}
@@ -197,19 +201,19 @@ func (b *inboxBench) requireInvariant(t *testing.T) {
 	}))
 }
 
-var errLook = errors.New("only looking")
+var errProbeOnly = errors.New("only looking")
 
-// look returns the outcome of TryBegin for the message, and rolls the transaction back.
-func (b *inboxBench) look(key inbox.Key) (outcome inbox.Outcome, err error) {
+// probeOutcome returns the outcome of TryBegin for the message, and rolls the transaction back.
+func (b *inboxBench) probeOutcome(key inbox.Key) (outcome inbox.Outcome, err error) {
 	err = b.work.Do(context.Background(), func(ctx context.Context) error {
 		var err error
 		outcome, err = b.store.TryBegin(ctx, key)
 		if err != nil {
 			return err
 		}
-		return errLook
+		return errProbeOnly
 	}, uow.Retry(retries))
-	if errors.Is(err, errLook) {
+	if errors.Is(err, errProbeOnly) {
 		err = nil
 	}
 
@@ -219,7 +223,7 @@ func (b *inboxBench) look(key inbox.Key) (outcome inbox.Outcome, err error) {
 // requireFresh checks that a delivery of the message would run the handler.
 func (b *inboxBench) requireFresh(t *testing.T, key inbox.Key) {
 	t.Helper()
-	outcome, err := b.look(key)
+	outcome, err := b.probeOutcome(key)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome, "%+q", key)
 }
@@ -245,7 +249,7 @@ func (b *inboxBench) deliver(
 			return nil
 		}
 
-		if err := b.effect(ctx, encode(key)); err != nil {
+		if err := b.effect(ctx, effectName(key)); err != nil {
 			return err
 		}
 
@@ -268,9 +272,9 @@ func (b *inboxBench) requireOutcome(t *testing.T, want inbox.Outcome, key inbox.
 	require.Equal(t, want, outcome, "%+q", key)
 }
 
-// id returns a key with the given message ID, a fixed consumer and no idempotency key.
-func id(messageID string) inbox.Key { return inbox.Key{Consumer: "consumer", MessageID: messageID} }
+// keyFor returns a key with the given message ID, a fixed consumer and no idempotency key.
+func keyFor(messageID string) inbox.Key { return inbox.Key{Consumer: "consumer", MessageID: messageID} }
 
-// snapshots reports whether each transaction reads from a single snapshot, as at Repeatable Read
+// usesSnapshots reports whether each transaction reads from a single snapshot, as at Repeatable Read
 // and above.
-func (b *inboxBench) snapshots() bool { return b.work.Isolation() >= sql.LevelRepeatableRead }
+func (b *inboxBench) usesSnapshots() bool { return b.work.Isolation() >= sql.LevelRepeatableRead }

@@ -36,7 +36,7 @@ func (b *inboxBench) deliverBatch(
 
 		for i, outcome := range outcomes {
 			if outcome == inbox.Fresh {
-				if err := b.effect(ctx, encode(keys[i])); err != nil {
+				if err := b.effect(ctx, effectName(keys[i])); err != nil {
 					return err
 				}
 			}
@@ -62,7 +62,7 @@ func (b *inboxBench) requireBatch(t *testing.T, keys []inbox.Key, want ...inbox.
 // identity holds the parts of a key that differ between the messages of one consumer.
 type identity struct{ id, tenant, key string }
 
-// inboxKey returns the key, with the same consumer as [id].
+// inboxKey returns the key, with the same consumer as [keyFor].
 func (i identity) inboxKey() inbox.Key {
 	return inbox.Key{Consumer: "consumer", MessageID: i.id, Tenant: i.tenant, IdempotencyKey: i.key}
 }
@@ -72,7 +72,7 @@ const (
 	duplicate = inbox.Duplicate
 )
 
-func batch(t *testing.T, b *inboxBench) {
+func batchFiltersDuplicates(t *testing.T, b *inboxBench) {
 	t.Run("empty batch", func(t *testing.T) {
 		none, err := b.deliverBatch(t.Context(), nil, nil)
 		require.NoError(t, err)
@@ -80,10 +80,20 @@ func batch(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("message IDs", func(t *testing.T) {
-		b.requireBatch(t, []inbox.Key{id("c"), id("a"), id("c"), id("b")}, fresh, fresh, duplicate, fresh)
-		b.requireOutcome(t, duplicate, id("a"))
-		b.requireOutcome(t, fresh, id("d"))
-		b.requireBatch(t, []inbox.Key{id("d"), id("e"), id("a"), id("e")}, duplicate, fresh, duplicate, duplicate)
+		b.requireBatch(t, []inbox.Key{
+			keyFor("c"),
+			keyFor("a"),
+			keyFor("c"),
+			keyFor("b"),
+		}, fresh, fresh, duplicate, fresh)
+		b.requireOutcome(t, duplicate, keyFor("a"))
+		b.requireOutcome(t, fresh, keyFor("d"))
+		b.requireBatch(t, []inbox.Key{
+			keyFor("d"),
+			keyFor("e"),
+			keyFor("a"),
+			keyFor("e"),
+		}, duplicate, fresh, duplicate, duplicate)
 	})
 
 	t.Run("idempotency keys", func(t *testing.T) {
@@ -104,42 +114,45 @@ func batch(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("another consumer", func(t *testing.T) {
-		other := id("a")
+		other := keyFor("a")
 		other.Consumer = "other"
 		b.requireBatch(t, []inbox.Key{other}, fresh)
 	})
 }
 
 func batchFails(t *testing.T, b *inboxBench) {
-	_, err := b.deliverBatch(t.Context(), []inbox.Key{id("a"), identity{id: "b", key: "k"}.inboxKey()}, failingHandler)
+	_, err := b.deliverBatch(t.Context(), []inbox.Key{
+		keyFor("a"),
+		identity{id: "b", key: "k"}.inboxKey(),
+	}, failingHandler)
 
 	require.ErrorIs(t, err, errPlanned)
 
-	b.requireFresh(t, id("a"))
+	b.requireFresh(t, keyFor("a"))
 	b.requireFresh(t, identity{id: "c", key: "k"}.inboxKey())
 }
 
 // Characters that are special in SQL or JSON are treated as data, and IDs are compared byte by
 // byte.
-func batchText(t *testing.T, b *inboxBench) {
+func batchTreatsTextAsData(t *testing.T, b *inboxBench) {
 	keys := []inbox.Key{
-		id(`'; DROP TABLE inbox_messages; --`),
-		id(`"quoted\"`),
-		id("\\u0061"),
-		id("a"),
-		id("A"),
-		id("a "),
-		id("<&>"),
-		id("\u2028\x7f"),
-		id("\ufffd"),
-		id("%_"),
+		keyFor(`'; DROP TABLE inbox_messages; --`),
+		keyFor(`"quoted\"`),
+		keyFor("\\u0061"),
+		keyFor("a"),
+		keyFor("A"),
+		keyFor("a "),
+		keyFor("<&>"),
+		keyFor("\u2028\x7f"),
+		keyFor("\ufffd"),
+		keyFor("%_"),
 		identity{id: "key", tenant: `"`, key: `'`}.inboxKey(),
-		id("null"),
-		id("0"),
-		id("00"),
-		id("1e3"),
-		id("1000"),
-		id("true"),
+		keyFor("null"),
+		keyFor("0"),
+		keyFor("00"),
+		keyFor("1e3"),
+		keyFor("1000"),
+		keyFor("true"),
 	}
 
 	b.requireBatch(t, keys, slices.Repeat([]inbox.Outcome{fresh}, len(keys))...)
@@ -151,15 +164,15 @@ func batchText(t *testing.T, b *inboxBench) {
 	}
 }
 
-func batchFaults(t *testing.T, b *inboxBench) {
-	_, err := b.store.(Batcher).TryBeginBatch(t.Context(), []inbox.Key{id("a")})
+func invalidBatchIsRejected(t *testing.T, b *inboxBench) {
+	_, err := b.store.(Batcher).TryBeginBatch(t.Context(), []inbox.Key{keyFor("a")})
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 
 	other := inbox.Key{Consumer: "other", MessageID: "b"}
 	for wantError, keys := range map[string][]inbox.Key{
-		"no ID":         {id("a"), id("")},
-		"two consumers": {id("a"), other},
-		"at most 1000":  slices.Repeat([]inbox.Key{id("a")}, 1001),
+		"no ID":         {keyFor("a"), keyFor("")},
+		"two consumers": {keyFor("a"), other},
+		"at most 1000":  slices.Repeat([]inbox.Key{keyFor("a")}, 1001),
 	} {
 		_, err := b.deliverBatch(t.Context(), keys, nil)
 		require.ErrorContains(t, err, wantError)
@@ -199,7 +212,7 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 	effects := map[int]int{}
 	for name, times := range b.effects(t) {
 		var n int
-		_, err := fmt.Sscanf(decode(name).MessageID, "m%d", &n)
+		_, err := fmt.Sscanf(keyOfEffect(name).MessageID, "m%d", &n)
 		require.NoError(t, err)
 		effects[n/2] += times
 	}
@@ -211,14 +224,14 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 
 // Like TryBegin, TryBeginBatch waits for a concurrent delivery that has locked one of its rows.
 func batchWaits(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
 
-	second := ask(func() answer {
-		outcomes, err := b.deliverBatch(t.Context(), []inbox.Key{id("a"), id("m"), id("z")}, nil)
+	second := inBackground(func() deliveryResult {
+		outcomes, err := b.deliverBatch(t.Context(), []inbox.Key{keyFor("a"), keyFor("m"), keyFor("z")}, nil)
 		if err == nil && !slices.Equal(outcomes, []inbox.Outcome{fresh, duplicate, fresh}) {
 			err = fmt.Errorf("outcomes %v", outcomes)
 		}
-		return answer{err: err}
+		return deliveryResult{err: err}
 	})
 
 	requireBlocked(t, b.bench, second)

@@ -30,14 +30,14 @@ type DeadLetters interface {
 	DiscardAllDead(ctx context.Context, filter inboxstore.DeadFilter) (inboxstore.Changed, error)
 }
 
-func (b *inboxBench) letters() DeadLetters { return b.store.(DeadLetters) }
+func (b *inboxBench) deadLetters() DeadLetters { return b.store.(DeadLetters) }
 
 // recordFailure records a failed delivery, and returns the message's number of failures.
 func (b *inboxBench) recordFailure(t *testing.T, messageID string) int {
 	t.Helper()
 
 	failure := inbox.Failure{Consumer: "consumer", MessageID: messageID, Topic: "topic", Error: "no " + messageID}
-	failures, err := b.letters().Fail(t.Context(), failure)
+	failures, err := b.deadLetters().Fail(t.Context(), failure)
 	require.NoError(t, err)
 	return failures
 }
@@ -52,13 +52,13 @@ func (b *inboxBench) addDead(t *testing.T, dead inbox.Dead) {
 	dead.Payload = []byte("payload of " + dead.MessageID)
 	dead.Metadata = map[string]string{"k": "v"}
 	dead.Attempts = 3
-	require.NoError(t, b.letters().Bury(t.Context(), dead))
+	require.NoError(t, b.deadLetters().Bury(t.Context(), dead))
 }
 
 func (b *inboxBench) listDead(t *testing.T, filter inboxstore.DeadFilter) (ids []string, seqs []int64) {
 	t.Helper()
 
-	rows, err := b.letters().ListDead(t.Context(), filter)
+	rows, err := b.deadLetters().ListDead(t.Context(), filter)
 	require.NoError(t, err)
 
 	ids = []string{}
@@ -71,8 +71,8 @@ func (b *inboxBench) listDead(t *testing.T, filter inboxstore.DeadFilter) (ids [
 	return ids, seqs
 }
 
-func failures(t *testing.T, b *inboxBench) {
-	store := b.letters()
+func failuresAreCounted(t *testing.T, b *inboxBench) {
+	store := b.deadLetters()
 
 	t.Run("a rollback does not undo the count", func(t *testing.T) {
 		require.Equal(t, 1, b.recordFailure(t, "a"))
@@ -137,7 +137,7 @@ func failures(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("a processed message is not listed", func(t *testing.T) {
-		b.requireOutcome(t, inbox.Fresh, id("a"))
+		b.requireOutcome(t, inbox.Fresh, keyFor("a"))
 
 		failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Consumer: "consumer"})
 		require.NoError(t, err)
@@ -150,8 +150,8 @@ func failures(t *testing.T, b *inboxBench) {
 	})
 }
 
-func failureBeside(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
+func failureDoesNotWait(t *testing.T, b *inboxBench) {
+	first, release := b.hold(t, keyFor("m"))
 
 	require.Equal(t, 1, b.recordFailure(t, "m")) // does not block on the delivery's uncommitted inbox row
 
@@ -159,8 +159,8 @@ func failureBeside(t *testing.T, b *inboxBench) {
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
-func deadKept(t *testing.T, b *inboxBench) {
-	store := b.letters()
+func deadMessageIsStoredWhole(t *testing.T, b *inboxBench) {
+	store := b.deadLetters()
 	require.Equal(t, 1, b.recordFailure(t, "m"))
 
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
@@ -209,7 +209,7 @@ func deadKept(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("a processed redelivery is no longer dead", func(t *testing.T) {
-		b.requireOutcome(t, inbox.Fresh, id("m"))
+		b.requireOutcome(t, inbox.Fresh, keyFor("m"))
 		ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 		require.Empty(t, ids)
 
@@ -261,16 +261,16 @@ func deadListed(t *testing.T, b *inboxBench) {
 			{Consumer: "\x00"},
 			{Error: "\xff"},
 		} {
-			_, err := b.letters().ListDead(t.Context(), invalid)
+			_, err := b.deadLetters().ListDead(t.Context(), invalid)
 			require.ErrorContains(t, err, "DeadFilter.")
-			_, err = b.letters().ReplayAllDead(t.Context(), invalid)
+			_, err = b.deadLetters().ReplayAllDead(t.Context(), invalid)
 			require.ErrorContains(t, err, "DeadFilter.")
 		}
 	})
 }
 
 func deadReplayed(t *testing.T, b *inboxBench) {
-	store := b.letters()
+	store := b.deadLetters()
 	for _, name := range []string{"a", "b", "c"} {
 		b.addDead(t, inbox.Dead{MessageID: name, Error: "error of " + name})
 	}
@@ -282,7 +282,7 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 		IdempotencyKey: "k",
 		Error:          "key",
 	}))
-	other := id("holder")
+	other := keyFor("holder")
 	other.IdempotencyKey = "k"
 	b.requireOutcome(t, inbox.Fresh, other)
 
@@ -316,7 +316,7 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 
 	t.Run("a broker delivery of a replayed message is a duplicate", func(t *testing.T) {
 		for _, name := range []string{"a", "b"} {
-			outcome, err := b.look(id(name))
+			outcome, err := b.probeOutcome(keyFor(name))
 			require.NoError(t, err)
 			require.Equal(t, inbox.Duplicate, outcome)
 		}
@@ -344,17 +344,17 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 	})
 }
 
-func deadReplayedBeside(t *testing.T, b *inboxBench) {
+func replayWaitsForADelivery(t *testing.T, b *inboxBench) {
 	b.addDead(t, inbox.Dead{MessageID: "m"})
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
-	first, release := b.hold(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
 
-	replay := ask(func() answer {
-		changed, err := b.letters().ReplayDead(t.Context(), seqs...)
+	replay := inBackground(func() deliveryResult {
+		changed, err := b.deadLetters().ReplayDead(t.Context(), seqs...)
 		if err == nil && changed.Changed != 0 {
 			err = fmt.Errorf("replayed although a delivery handles it: %+v", changed)
 		}
-		return answer{err: err}
+		return deliveryResult{err: err}
 	})
 
 	requireBlocked(t, b.bench, replay)
@@ -362,11 +362,11 @@ func deadReplayedBeside(t *testing.T, b *inboxBench) {
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 	require.NoError(t, testutil.Receive(t, "the replay", replay, patiently).err)
-	b.requireEffects(t, encode(id("m")))
+	b.requireEffects(t, effectName(keyFor("m")))
 }
 
 func deadDiscarded(t *testing.T, b *inboxBench) {
-	store := b.letters()
+	store := b.deadLetters()
 	for i := range 4 {
 		b.addDead(t, inbox.Dead{MessageID: fmt.Sprint("m", i), Error: fmt.Sprint("error ", i)})
 	}
@@ -382,7 +382,7 @@ func deadDiscarded(t *testing.T, b *inboxBench) {
 
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"m0"}, ids)
-	b.requireOutcome(t, inbox.Fresh, id("m1")) // a discarded message is treated as new
+	b.requireOutcome(t, inbox.Fresh, keyFor("m1")) // a discarded message is treated as new
 
 	changed, err = store.DiscardDead(t.Context())
 	require.NoError(t, err)

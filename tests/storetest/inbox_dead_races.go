@@ -13,11 +13,11 @@ import (
 
 // Bury waits for a concurrent delivery of the same message. The message becomes dead only if that
 // delivery fails.
-func buryBeside(t *testing.T, b *inboxBench) {
+func buryWaitsForADelivery(t *testing.T, b *inboxBench) {
 	for name, outcome := range map[string]error{"succeeds": nil, "fails": errPlanned} {
-		first, release := b.hold(t, id(name))
-		burial := ask(func() answer {
-			return answer{err: b.letters().Bury(t.Context(), inbox.Dead{
+		first, release := b.hold(t, keyFor(name))
+		burial := inBackground(func() deliveryResult {
+			return deliveryResult{err: b.deadLetters().Bury(t.Context(), inbox.Dead{
 				Consumer:  "consumer",
 				MessageID: name,
 				Error:     "error",
@@ -46,9 +46,9 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"a", "b", "c"} {
 		b.addDead(t, inbox.Dead{MessageID: name})
 	}
-	first, release := b.hold(t, id("b"))
+	first, release := b.hold(t, keyFor("b"))
 
-	changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+	changed, err := b.deadLetters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 2}, changed)
 
@@ -60,7 +60,7 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 // of such messages must not hide later messages or make paginated replay loop endlessly.
 func deadReplayedInPages(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"x", "y"} {
-		require.NoError(t, b.letters().Bury(t.Context(), inbox.Dead{
+		require.NoError(t, b.deadLetters().Bury(t.Context(), inbox.Dead{
 			Consumer:       "consumer",
 			MessageID:      name,
 			IdempotencyKey: name,
@@ -75,7 +75,7 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 
 	const limit = 2
 	for calls := 1; ; calls++ {
-		changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{Limit: limit})
+		changed, err := b.deadLetters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{Limit: limit})
 		require.NoError(t, err)
 		if changed.Asked < limit {
 			break
@@ -89,12 +89,12 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 
 // Replay resets the failure count, including failures of redeliveries after the message became
 // dead.
-func deadBeginsAnew(t *testing.T, b *inboxBench) {
+func replayResetsFailures(t *testing.T, b *inboxBench) {
 	b.addDead(t, inbox.Dead{MessageID: "m"})
 	require.Equal(t, 1, b.recordFailure(t, "m"))
 	require.Equal(t, 2, b.recordFailure(t, "m"))
 
-	changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+	changed, err := b.deadLetters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
 
@@ -107,14 +107,14 @@ func deadForgotten(t *testing.T, b *inboxBench) {
 	b.addDead(t, inbox.Dead{MessageID: "m"})
 	require.Equal(t, 1, b.recordFailure(t, "m"))
 	b.addDead(t, inbox.Dead{MessageID: "other"})
-	b.requireOutcome(t, inbox.Fresh, id("m"))
+	b.requireOutcome(t, inbox.Fresh, keyFor("m"))
 
 	requireOnePurged(t, b.store.(Purger), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour})
 
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"other"}, ids)
 
-	failing, err := b.letters().Failing(t.Context(), inboxstore.DeadFilter{})
+	failing, err := b.deadLetters().Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, failing)
 

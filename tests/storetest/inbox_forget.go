@@ -16,13 +16,13 @@ type forgetter interface {
 	ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error)
 }
 
-func forgotten(t *testing.T, b *inboxBench) {
+func forgottenMessagesRunAgain(t *testing.T, b *inboxBench) {
 	keyed := identity{id: "keyed", tenant: "acme", key: "order-1"}.inboxKey()
-	own := []inbox.Key{keyed, id("plain"), id(`"quoted" \ é`), id("revived")}
+	own := []inbox.Key{keyed, keyFor("plain"), keyFor(`"quoted" \ é`), keyFor("revived")}
 	others := []inbox.Key{{Consumer: "Consumer", MessageID: "plain"}, {Consumer: "consumer2", MessageID: "plain"}}
 
-	b.bury(t, id("dead"))
-	b.bury(t, id("revived"))
+	b.bury(t, keyFor("dead"))
+	b.bury(t, keyFor("revived"))
 	require.Equal(t, 1, b.recordFailure(t, "plain"))
 	for _, key := range append(own, others...) {
 		b.requireOutcome(t, inbox.Fresh, key)
@@ -52,7 +52,7 @@ func forgotten(t *testing.T, b *inboxBench) {
 		b.requireOutcome(t, inbox.Duplicate, key)
 		// forgetEffects has deleted it.
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-			return b.effect(ctx, encode(key))
+			return b.effect(ctx, effectName(key))
 		}))
 	}
 }

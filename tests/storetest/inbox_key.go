@@ -10,11 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// encode converts a key's consumer and message ID to an effect name, and decode reverses it. The
+// effectName converts a key's consumer and message ID to an effect name, and keyOfEffect reverses it. The
 // separator is NUL, which no valid key contains.
-func encode(key inbox.Key) string { return key.Consumer + "\x00" + key.MessageID }
+func effectName(key inbox.Key) string { return key.Consumer + "\x00" + key.MessageID }
 
-func decode(name string) inbox.Key {
+func keyOfEffect(name string) inbox.Key {
 	consumer, messageID, _ := strings.Cut(name, "\x00")
 	return inbox.Key{Consumer: consumer, MessageID: messageID}
 }
@@ -29,11 +29,11 @@ func oncePerConsumer(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Duplicate, one)
 	b.requireOutcome(t, inbox.Duplicate, other)
 
-	b.requireEffects(t, encode(one), encode(other))
+	b.requireEffects(t, effectName(one), effectName(other))
 }
 
-// alike contains distinct strings that some database collations treat as equal.
-var alike = []string{
+// collationTwins contains distinct strings that some database collations treat as equal.
+var collationTwins = []string{
 	"aB1", "ab1", "AB1", "ab1 ", " ab1", "ab1\t", "ab1\n",
 	"caf\u00e9", "cafe\u0301", "cafe", // composed, decomposed, without accent
 	"stra\u00dfe", "strasse", "\u0131", "i", "I", "\u0130",
@@ -55,13 +55,13 @@ func byteByByte(t *testing.T, b *inboxBench) {
 	}
 
 	for part, of := range key {
-		for _, text := range alike {
+		for _, text := range collationTwins {
 			outcome, err := b.deliver(t.Context(), of(text), nil)
 			require.NoError(t, err)
 			require.Equal(t, inbox.Fresh, outcome, "%s %+q was taken for another one", part, text)
 		}
 
-		for _, text := range alike {
+		for _, text := range collationTwins {
 			outcome, err := b.deliver(t.Context(), of(text), nil)
 			require.NoError(t, err)
 			require.Equal(t, inbox.Duplicate, outcome, "%s %+q was not recognised", part, text)
@@ -73,8 +73,8 @@ func longestIds(t *testing.T, b *inboxBench) {
 	// The IDs are 255 bytes long, the maximum, and consist mostly of multibyte characters. They
 	// differ only in the last byte, so any truncation makes them collide.
 	long := strings.Repeat("\u20ac", 84) + "ab"
-	one := id(long + "1")
-	other := id(long + "2")
+	one := keyFor(long + "1")
+	other := keyFor(long + "2")
 	require.Len(t, one.MessageID, inbox.MaxID)
 
 	for _, key := range []*inbox.Key{&one, &other} {
@@ -131,11 +131,17 @@ func businessKeyIsFree(t *testing.T, b *inboxBench) {
 }
 
 // Invalid keys are rejected before they reach the database, so the transaction remains usable.
-func refusedIds(t *testing.T, b *inboxBench) {
+func invalidKeysAreRejected(t *testing.T, b *inboxBench) {
 	tooLong := strings.Repeat("x", inbox.MaxID+1)
 	refused := map[error][]inbox.Key{
-		inbox.ErrNoMessageID:      {id("")},
-		inbox.ErrInvalidMessageID: {id(tooLong), id("a\x00b"), id("\x00"), id("a\xc1\xbe"), id("\xed\xa0\x80")},
+		inbox.ErrNoMessageID: {keyFor("")},
+		inbox.ErrInvalidMessageID: {
+			keyFor(tooLong),
+			keyFor("a\x00b"),
+			keyFor("\x00"),
+			keyFor("a\xc1\xbe"),
+			keyFor("\xed\xa0\x80"),
+		},
 		inbox.ErrInvalidKey: {
 			{Consumer: "", MessageID: "m"},
 			{Consumer: tooLong, MessageID: "m"},
@@ -153,10 +159,10 @@ func refusedIds(t *testing.T, b *inboxBench) {
 			}
 		}
 
-		outcome, err := b.store.TryBegin(ctx, id("m"))
+		outcome, err := b.store.TryBegin(ctx, keyFor("m"))
 		require.Equal(t, inbox.Fresh, outcome)
 		require.NoError(t, err)
-		return b.effect(ctx, encode(id("m")))
+		return b.effect(ctx, effectName(keyFor("m")))
 	}))
 }
 
@@ -194,8 +200,8 @@ func hostileText(t *testing.T, b *inboxBench) {
 	}))
 	require.NoError(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "empty"}))
 
-	b.requireOutcome(t, inbox.Fresh, id("bad"))
-	b.requireOutcome(t, inbox.Fresh, id("empty"))
+	b.requireOutcome(t, inbox.Fresh, keyFor("bad"))
+	b.requireOutcome(t, inbox.Fresh, keyFor("empty"))
 
 	require.ErrorIs(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: bad}),
 		inbox.ErrInvalidMessageID)

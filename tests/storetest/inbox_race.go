@@ -16,23 +16,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// answer is the result of a delivery that ran in another goroutine.
-type answer struct {
+// deliveryResult is the result of a delivery that ran in another goroutine.
+type deliveryResult struct {
 	outcome inbox.Outcome
 	err     error
 }
 
 // start delivers a message in a new goroutine.
-func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan answer {
-	return ask(func() answer {
+func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan deliveryResult {
+	return inBackground(func() deliveryResult {
 		outcome, err := b.deliver(t.Context(), key, nil)
-		return answer{outcome: outcome, err: err}
+		return deliveryResult{outcome: outcome, err: err}
 	})
 }
 
 // hold delivers a message in a new goroutine and returns when the handler is running. The handler
 // blocks until an error or nil is sent on release, and then returns that value.
-func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, release chan<- error) {
+func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan deliveryResult, release chan<- error) {
 	t.Helper()
 
 	working := make(chan struct{})
@@ -44,12 +44,12 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 		}
 	})
 
-	first = ask(func() answer {
+	first = inBackground(func() deliveryResult {
 		outcome, err := b.deliver(t.Context(), key, func(context.Context) error {
 			close(working)
 			return <-result
 		})
-		return answer{outcome: outcome, err: err}
+		return deliveryResult{outcome: outcome, err: err}
 	})
 
 	testutil.Receive(t, "the handler's start", working, patiently)
@@ -57,45 +57,47 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 }
 
 func secondSkips(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
-	second := b.start(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
+	second := b.start(t, keyFor("m"))
 	requireBlocked(t, b.bench, second)
 
 	release <- nil
-	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
-	require.Equal(t, answer{outcome: inbox.Duplicate}, testutil.Receive(t, "the second delivery", second, patiently))
+	require.Equal(t, deliveryResult{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, deliveryResult{outcome: inbox.Duplicate},
+		testutil.Receive(t, "the second delivery", second, patiently))
 
-	b.requireEffects(t, encode(id("m")))
+	b.requireEffects(t, effectName(keyFor("m")))
 }
 
 func secondRuns(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
-	second := b.start(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
+	second := b.start(t, keyFor("m"))
 	requireBlocked(t, b.bench, second)
 
 	release <- errPlanned
 	require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, errPlanned)
-	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the second delivery", second, patiently))
+	require.Equal(t, deliveryResult{outcome: inbox.Fresh},
+		testutil.Receive(t, "the second delivery", second, patiently))
 
-	b.requireEffects(t, encode(id("m")))
+	b.requireEffects(t, effectName(keyFor("m")))
 }
 
 // Two deliveries wait for a third, which rolls back. One of the two runs the handler, the other is
 // skipped, and neither returns a deadlock error.
 func twoWait(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
-	second := b.start(t, id("m"))
-	third := b.start(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
+	second := b.start(t, keyFor("m"))
+	third := b.start(t, keyFor("m"))
 	requireBlocked(t, b.bench, second, third)
 
 	release <- errPlanned
 	require.ErrorIs(t, testutil.Receive(t, "the first delivery", first, patiently).err, errPlanned)
 
-	results := []answer{
+	results := []deliveryResult{
 		testutil.Receive(t, "the second delivery", second, patiently),
 		testutil.Receive(t, "the third delivery", third, patiently),
 	}
-	require.ElementsMatch(t, []answer{{outcome: inbox.Fresh}, {outcome: inbox.Duplicate}}, results)
+	require.ElementsMatch(t, []deliveryResult{{outcome: inbox.Fresh}, {outcome: inbox.Duplicate}}, results)
 }
 
 // Two messages with the same idempotency key block each other, like two deliveries of one message.
@@ -106,8 +108,9 @@ func businessKeyRaces(t *testing.T, b *inboxBench) {
 	requireBlocked(t, b.bench, second)
 
 	release <- nil
-	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
-	require.Equal(t, answer{outcome: inbox.Duplicate}, testutil.Receive(t, "the second delivery", second, patiently))
+	require.Equal(t, deliveryResult{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
+	require.Equal(t, deliveryResult{outcome: inbox.Duplicate},
+		testutil.Receive(t, "the second delivery", second, patiently))
 }
 
 func manyAtOnce(t *testing.T, b *inboxBench) {
@@ -118,7 +121,7 @@ func manyAtOnce(t *testing.T, b *inboxBench) {
 	for copy := range copies {
 		for i := range messages {
 			all.Go(func() {
-				key := id(fmt.Sprint("m", i))
+				key := keyFor(fmt.Sprint("m", i))
 				key.IdempotencyKey = fmt.Sprint("k", i)
 				outcome, err := b.deliver(t.Context(), key, nil)
 				assert.NoError(t, err)
@@ -136,49 +139,49 @@ func manyAtOnce(t *testing.T, b *inboxBench) {
 }
 
 func othersDoNotWait(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
 
 	b.requireOutcome(t, inbox.Fresh, inbox.Key{Consumer: "other", MessageID: "m"})
-	b.requireOutcome(t, inbox.Fresh, id("another"))
+	b.requireOutcome(t, inbox.Fresh, keyFor("another"))
 
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
 }
 
 func inFlight(t *testing.T, b *inboxBench) {
-	first, release := b.hold(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
 
 	// These deliveries time out while the first one is still running.
 	for range 2 {
-		second := b.start(t, id("m"))
+		second := b.start(t, keyFor("m"))
 		result := testutil.Receive(t, "the second delivery", second, patiently)
-		require.Equal(t, answer{outcome: inbox.InFlight, err: inbox.ErrInFlight}, result)
+		require.Equal(t, deliveryResult{outcome: inbox.InFlight, err: inbox.ErrInFlight}, result)
 	}
 
 	release <- nil
-	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
-	b.requireOutcome(t, inbox.Duplicate, id("m"))
+	require.Equal(t, deliveryResult{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
+	b.requireOutcome(t, inbox.Duplicate, keyFor("m"))
 }
 
 // The lock wait and its timeout also apply when both deliveries find an existing dead row.
 func inFlightDead(t *testing.T, b *inboxBench) {
-	b.bury(t, id("m"))
-	first, release := b.hold(t, id("m"))
+	b.bury(t, keyFor("m"))
+	first, release := b.hold(t, keyFor("m"))
 
-	second := b.start(t, id("m"))
+	second := b.start(t, keyFor("m"))
 	result := testutil.Receive(t, "the second delivery", second, patiently)
-	require.Equal(t, answer{outcome: inbox.InFlight, err: inbox.ErrInFlight}, result)
+	require.Equal(t, deliveryResult{outcome: inbox.InFlight, err: inbox.ErrInFlight}, result)
 
 	release <- nil
-	require.Equal(t, answer{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
-	b.requireOutcome(t, inbox.Duplicate, id("m"))
+	require.Equal(t, deliveryResult{outcome: inbox.Fresh}, testutil.Receive(t, "the first delivery", first, patiently))
+	b.requireOutcome(t, inbox.Duplicate, keyFor("m"))
 }
 
 // A lock wait timeout must leave a joined transaction usable. Implementing it with context
 // cancellation would close the connection and abort the owner's transaction.
 func inFlightJoined(t *testing.T, b *inboxBench) {
-	_, release := b.hold(t, id("m"))
-	owners := id("of the owner")
+	_, release := b.hold(t, keyFor("m"))
+	owners := keyFor("of the owner")
 
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		if b.LockTimeout {
@@ -192,7 +195,7 @@ func inFlightJoined(t *testing.T, b *inboxBench) {
 		require.NoError(t, err)
 
 		err = b.work.Join(uow.Detach(ctx), conn.Native(), func(ctx context.Context) error {
-			outcome, err := b.store.TryBegin(ctx, id("m"))
+			outcome, err := b.store.TryBegin(ctx, keyFor("m"))
 			require.NoError(t, err)
 			require.Equal(t, inbox.InFlight, outcome)
 			return inbox.ErrInFlight
@@ -203,11 +206,11 @@ func inFlightJoined(t *testing.T, b *inboxBench) {
 			b.requireLockTimeout(t, ctx, "1234ms")
 		}
 
-		return b.effect(ctx, encode(owners))
+		return b.effect(ctx, effectName(owners))
 	}))
 
 	release <- errPlanned
-	b.requireEffects(t, encode(owners))
+	b.requireEffects(t, effectName(owners))
 }
 
 func (b *inboxBench) requireLockTimeout(t *testing.T, ctx context.Context, want string) {
@@ -223,9 +226,9 @@ func lockTimeoutUntouched(t *testing.T, b *inboxBench) {
 		bury bool
 		want inbox.Outcome
 	}{
-		{key: id("m"), want: inbox.Fresh},
-		{key: id("m"), want: inbox.Duplicate},
-		{key: id("dead"), bury: true, want: inbox.Fresh},
+		{key: keyFor("m"), want: inbox.Fresh},
+		{key: keyFor("m"), want: inbox.Duplicate},
+		{key: keyFor("dead"), bury: true, want: inbox.Fresh},
 	} {
 		if kind.bury {
 			b.bury(t, kind.key)
@@ -242,7 +245,7 @@ func lockTimeoutUntouched(t *testing.T, b *inboxBench) {
 				return nil
 			}
 
-			return b.effect(ctx, encode(kind.key))
+			return b.effect(ctx, effectName(kind.key))
 		}))
 	}
 
@@ -259,15 +262,15 @@ func uniqueViolation(t *testing.T, b *inboxBench) {
 	}
 
 	t.Run("the handler returns it", func(t *testing.T) {
-		outcome, err := b.deliver(t.Context(), id("m"), insert)
+		outcome, err := b.deliver(t.Context(), keyFor("m"), insert)
 		require.Equal(t, inbox.Fresh, outcome)
 		require.Error(t, err, "a duplicate would be acked, and the handler's work lost")
 		require.Equal(t, dialect.Other, b.work.Class(err), "a retry cannot fix it: %v", err)
-		b.requireFresh(t, id("m"))
+		b.requireFresh(t, keyFor("m"))
 	})
 
 	t.Run("the handler recovers with a savepoint", func(t *testing.T) {
-		outcome, err := b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
+		outcome, err := b.deliver(t.Context(), keyFor("m"), func(ctx context.Context) error {
 			if b.work.Do(ctx, insert) == nil {
 				return errors.New("the name was taken")
 			}
@@ -294,7 +297,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 
 	check := func(outcome inbox.Outcome, err error) {
 		t.Helper()
-		if b.snapshots() {
+		if b.usesSnapshots() {
 			require.Equal(t, dialect.Retryable, b.work.Class(err), "%v", err)
 			return
 		}
@@ -305,7 +308,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 	runs := 0
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		runs++
-		outcome, err := try(ctx, id("own"))
+		outcome, err := try(ctx, keyFor("own"))
 		if runs == 1 {
 			check(outcome, err)
 			return err
@@ -314,7 +317,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 		return err
 	}, uow.Retry(5)))
 
-	require.Equal(t, b.snapshots(), runs > 1, "runs: %d", runs)
+	require.Equal(t, b.usesSnapshots(), runs > 1, "runs: %d", runs)
 
 	// A joined transaction cannot be retried here, so the error is returned to its owner.
 	var outcome inbox.Outcome
@@ -322,7 +325,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
 		return b.work.Join(uow.Detach(ctx), conn.Native(), func(ctx context.Context) (err error) {
-			outcome, err = try(ctx, id("joined"))
+			outcome, err = try(ctx, keyFor("joined"))
 			return err
 		})
 	})

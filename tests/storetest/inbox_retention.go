@@ -38,7 +38,7 @@ func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
 	require.EqualValues(t, 1, n, "rows purged with the retention %+v", keep)
 }
 
-func purge(t *testing.T, b *inboxBench) {
+func purgeDeletesInChunks(t *testing.T, b *inboxBench) {
 	purger := b.purger(t)
 	const (
 		rows        = 5
@@ -47,11 +47,11 @@ func purge(t *testing.T, b *inboxBench) {
 	)
 
 	for i := range rows {
-		key := id(fmt.Sprint("m", i))
+		key := keyFor(fmt.Sprint("m", i))
 		key.IdempotencyKey = key.MessageID // the row still counts only once toward the limit
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
-	b.bury(t, id("dead"))
+	b.bury(t, keyFor("dead"))
 
 	for _, keep := range []inboxstore.Retention{{}, {Processed: time.Hour, Dead: time.Hour}, {Dead: time.Hour}} {
 		n, err := purger.Purge(t.Context(), keep, limit)
@@ -85,7 +85,7 @@ func purge(t *testing.T, b *inboxBench) {
 	require.Zero(t, n, "the dead row has a separate retention")
 
 	b.forgetEffects(t)
-	key := id("m0")
+	key := keyFor("m0")
 	key.IdempotencyKey = "m0"
 	b.requireOutcome(t, inbox.Fresh, key) // both its ID and its idempotency key were purged
 
@@ -106,7 +106,7 @@ func (b *bench) forgetEffects(t *testing.T) {
 
 func purgeUnderWay(t *testing.T, b *inboxBench) {
 	purger := b.purger(t)
-	first, release := b.hold(t, id("m"))
+	first, release := b.hold(t, keyFor("m"))
 
 	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
 	require.NoError(t, err)
@@ -114,10 +114,10 @@ func purgeUnderWay(t *testing.T, b *inboxBench) {
 
 	release <- nil
 	require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
-	b.requireOutcome(t, inbox.Duplicate, id("m"))
+	b.requireOutcome(t, inbox.Duplicate, keyFor("m"))
 }
 
-func check(t *testing.T, b *inboxBench) {
+func checkAcceptsMigratedTables(t *testing.T, b *inboxBench) {
 	if checker, ok := b.store.(Checker); ok {
 		require.NoError(t, checker.Check(t.Context()))
 	}

@@ -13,7 +13,7 @@ import (
 // Each kind of loop ends and reaches every other dead message, wherever the "reused-" rows lie.
 func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 	const limit = 2
-	store := b.letters()
+	store := b.deadLetters()
 
 	for consumer, done := range map[string]func(inboxstore.Changed) bool{
 		"short page":      func(c inboxstore.Changed) bool { return c.Asked < limit },

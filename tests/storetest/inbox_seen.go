@@ -32,7 +32,7 @@ func (b *inboxBench) requireUnseen(t *testing.T, ctx context.Context, key inbox.
 	}
 }
 
-func seen(t *testing.T, b *inboxBench) {
+func seenReportsProcessedMessages(t *testing.T, b *inboxBench) {
 	paid := identity{id: "paid", key: "order 1"}.inboxKey()
 
 	t.Run("new message", func(t *testing.T) {
@@ -59,43 +59,43 @@ func seen(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("failed message", func(t *testing.T) {
-		_, err := b.deliver(t.Context(), id("failed"), failingHandler)
+		_, err := b.deliver(t.Context(), keyFor("failed"), failingHandler)
 		require.ErrorIs(t, err, errPlanned)
 
-		b.requireUnseen(t, t.Context(), id("failed"))
+		b.requireUnseen(t, t.Context(), keyFor("failed"))
 	})
 
 	if _, ok := b.store.(Burier); ok {
 		t.Run("dead message", func(t *testing.T) {
-			b.bury(t, id("dead"))
-			b.requireUnseen(t, t.Context(), id("dead")) // a redelivery of a dead message must run the handler
+			b.bury(t, keyFor("dead"))
+			b.requireUnseen(t, t.Context(), keyFor("dead")) // a redelivery of a dead message must run the handler
 
-			b.requireOutcome(t, inbox.Fresh, id("dead"))
-			b.requireSeen(t, id("dead"))
+			b.requireOutcome(t, inbox.Fresh, keyFor("dead"))
+			b.requireSeen(t, keyFor("dead"))
 		})
 	}
 
 	if seer, ok := b.store.(Seer); ok {
 		t.Run("no message ID", func(t *testing.T) {
-			_, err := seer.Seen(t.Context(), id(""))
+			_, err := seer.Seen(t.Context(), keyFor(""))
 			require.ErrorIs(t, err, inbox.ErrNoMessageID)
 		})
 	}
 }
 
-func seenBeside(t *testing.T, b *inboxBench) {
+func seenNeitherWaitsNorJoins(t *testing.T, b *inboxBench) {
 	t.Run("another delivery's lock does not block it", func(t *testing.T) {
-		first, release := b.hold(t, id("m"))
-		b.requireUnseen(t, t.Context(), id("m"))
+		first, release := b.hold(t, keyFor("m"))
+		b.requireUnseen(t, t.Context(), keyFor("m"))
 
 		release <- nil
 		require.NoError(t, testutil.Receive(t, "the first delivery", first, patiently).err)
-		b.requireSeen(t, id("m"))
+		b.requireSeen(t, keyFor("m"))
 	})
 
 	t.Run("it ignores the transaction in its context", func(t *testing.T) {
-		_, err := b.deliver(t.Context(), id("own"), func(ctx context.Context) error {
-			b.requireUnseen(t, ctx, id("own"))
+		_, err := b.deliver(t.Context(), keyFor("own"), func(ctx context.Context) error {
+			b.requireUnseen(t, ctx, keyFor("own"))
 			return nil
 		})
 		require.NoError(t, err)

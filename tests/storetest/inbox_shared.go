@@ -16,7 +16,7 @@ import (
 // handlers have not run yet. A store that cannot prevent this must return errors.ErrUnsupported and
 // write nothing.
 func sharedTransaction(t *testing.T, b *inboxBench) {
-	keys := []inbox.Key{id("a"), identity{id: "b", key: "k"}.inboxKey()}
+	keys := []inbox.Key{keyFor("a"), identity{id: "b", key: "k"}.inboxKey()}
 
 	share := func(fn func(ctx context.Context, end func(context.Context) error) error) error {
 		return b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -26,7 +26,7 @@ func sharedTransaction(t *testing.T, b *inboxBench) {
 			}
 
 			require.Equal(t, []inbox.Outcome{fresh, fresh}, outcomes)
-			require.NoError(t, errors.Join(b.effect(ctx, encode(keys[0])), b.effect(ctx, encode(keys[1]))))
+			require.NoError(t, errors.Join(b.effect(ctx, effectName(keys[0])), b.effect(ctx, effectName(keys[1]))))
 			return fn(ctx, end)
 		})
 	}
@@ -54,6 +54,6 @@ func sharedTransaction(t *testing.T, b *inboxBench) {
 		return end(ctx)
 	}))
 
-	b.requireEffects(t, encode(keys[0]), encode(keys[1]))
+	b.requireEffects(t, effectName(keys[0]), effectName(keys[1]))
 	b.requireOutcome(t, duplicate, keys[1])
 }

@@ -70,8 +70,12 @@ type leasedBench struct {
 	LeasedStore
 }
 
-// take calls TakeLease in a new transaction and commits it.
-func (b *leasedBench) take(t testing.TB, key inbox.Key, d time.Duration) (outcome inbox.Outcome, lease inbox.Lease) {
+// tryLease calls TakeLease in a new transaction and commits it.
+func (b *leasedBench) tryLease(
+	t testing.TB,
+	key inbox.Key,
+	d time.Duration,
+) (outcome inbox.Outcome, lease inbox.Lease) {
 	t.Helper()
 	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) (err error) {
 		outcome, lease, err = b.TakeLease(ctx, key, d)
@@ -80,10 +84,10 @@ func (b *leasedBench) take(t testing.TB, key inbox.Key, d time.Duration) (outcom
 	return outcome, lease
 }
 
-// took takes a lease, and fails the test if the lease is not granted.
-func (b *leasedBench) took(t testing.TB, key inbox.Key, d time.Duration) inbox.Lease {
+// requireLease takes a lease, and fails the test if the lease is not granted.
+func (b *leasedBench) requireLease(t testing.TB, key inbox.Key, d time.Duration) inbox.Lease {
 	t.Helper()
-	outcome, lease := b.take(t, key, d)
+	outcome, lease := b.tryLease(t, key, d)
 	require.Equal(t, inbox.Fresh, outcome)
 	require.NotEmpty(t, lease.Receipt)
 	return lease
@@ -93,7 +97,7 @@ func (b *leasedBench) took(t testing.TB, key inbox.Key, d time.Duration) inbox.L
 func (b *leasedBench) takeOver(t testing.TB, key inbox.Key) (lease inbox.Lease) {
 	t.Helper()
 	testutil.EventuallyEqual(t, "the takeover of the expired lease", inbox.Fresh, func() (outcome inbox.Outcome) {
-		outcome, lease = b.take(t, key, minute)
+		outcome, lease = b.tryLease(t, key, minute)
 		return outcome
 	}, patiently)
 	return lease

@@ -18,16 +18,16 @@ import (
 
 // While a lease is valid, other callers get InFlight and the lease's remaining time.
 func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
-	held := b.took(t, plainKey("a"), minute)
+	held := b.requireLease(t, plainKey("a"), minute)
 
-	outcome, lease := b.take(t, plainKey("a"), minute)
+	outcome, lease := b.tryLease(t, plainKey("a"), minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	assert.Greater(t, lease.Left, minute/2)
 	assert.LessOrEqual(t, lease.Left, minute)
 	assert.Empty(t, lease.Receipt)
 
 	for _, other := range []inbox.Key{plainKey("b"), {Consumer: "another", MessageID: "a"}} {
-		b.took(t, other, minute)
+		b.requireLease(t, other, minute)
 		require.ErrorIs(t, b.renew(other, held, minute), inbox.ErrLeaseLost, "the token belongs to another message")
 		require.ErrorIs(t, b.release(other, held), inbox.ErrLeaseLost)
 		require.ErrorIs(t, b.complete(other, held), inbox.ErrLeaseLost)
@@ -38,31 +38,31 @@ func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
 
 func processedIsADuplicate(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
-	lease := b.took(t, key, minute)
+	lease := b.requireLease(t, key, minute)
 
 	seen, err := b.Seen(t.Context(), key)
 	require.NoError(t, err)
 	assert.False(t, seen, "a held message is not handled")
 
 	require.NoError(t, b.complete(key, lease))
-	outcome, _ := b.take(t, key, minute)
+	outcome, _ := b.tryLease(t, key, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
 	require.ErrorIs(t, b.release(key, lease), inbox.ErrLeaseLost, "a processed message cannot be released")
 
-	outcome, _ = b.take(t, key, minute)
+	outcome, _ = b.tryLease(t, key, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 }
 
 func expiredLeaseIsTakenOver(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
-	first := b.took(t, key, shortLease)
+	first := b.requireLease(t, key, shortLease)
 
 	second := b.takeOver(t, key)
 	require.NotEqual(t, first.Receipt, second.Receipt)
 
-	outcome, _ := b.take(t, key, minute)
+	outcome, _ := b.tryLease(t, key, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.NoError(t, b.complete(key, second))
 }
@@ -71,7 +71,7 @@ func expiredLeaseIsTakenOver(t *testing.T, b *leasedBench) {
 // transaction are rolled back too.
 func staleHolderIsRefused(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
-	stale := b.took(t, key, shortLease)
+	stale := b.requireLease(t, key, shortLease)
 	current := b.takeOver(t, key)
 
 	for name, change := range map[string]func() error{
@@ -96,11 +96,11 @@ func staleHolderIsRefused(t *testing.T, b *leasedBench) {
 
 func releasedMessageRunsAtOnce(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
-	lease := b.took(t, key, minute)
+	lease := b.requireLease(t, key, minute)
 
 	require.NoError(t, b.release(key, lease))
 
-	second := b.took(t, key, minute)
+	second := b.requireLease(t, key, minute)
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
 	require.NoError(t, b.complete(key, second))
 }
@@ -110,13 +110,13 @@ func releasedMessageRunsAtOnce(t *testing.T, b *leasedBench) {
 func renewedLeaseHolds(t *testing.T, b *leasedBench) {
 	renewed := plainKey("renewed")
 	control := plainKey("control")
-	lease := b.took(t, renewed, shortLease)
-	b.took(t, control, shortLease)
+	lease := b.requireLease(t, renewed, shortLease)
+	b.requireLease(t, control, shortLease)
 
 	require.NoError(t, b.renew(renewed, lease, minute))
 	b.takeOver(t, control)
 
-	outcome, found := b.take(t, renewed, minute)
+	outcome, found := b.tryLease(t, renewed, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.Greater(t, found.Left, shortLease)
 	require.NoError(t, b.complete(renewed, lease))
@@ -137,18 +137,18 @@ func rolledBackChangeIsNone(t *testing.T, b *leasedBench) {
 		return err
 	})
 
-	lease := b.took(t, key, minute)
+	lease := b.requireLease(t, key, minute)
 
 	undone(func(ctx context.Context) error { return b.CompleteLease(ctx, key, lease) })
 	undone(func(ctx context.Context) error { return b.ReleaseLease(ctx, key, lease) })
 
-	outcome, _ := b.take(t, key, minute)
+	outcome, _ := b.tryLease(t, key, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.NoError(t, b.complete(key, lease))
 }
 
 func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
-	b.took(t, plainKey("expired"), shortLease)
+	b.requireLease(t, plainKey("expired"), shortLease)
 
 	for _, key := range []inbox.Key{plainKey("new"), plainKey("expired")} {
 		var fresh atomic.Int32
@@ -156,7 +156,7 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 			var all sync.WaitGroup
 			for range 8 {
 				all.Go(func() {
-					outcome, _ := b.take(t, key, minute)
+					outcome, _ := b.tryLease(t, key, minute)
 					if outcome == inbox.Fresh {
 						fresh.Add(1)
 					}
@@ -184,24 +184,24 @@ func leasedBusinessKey(t *testing.T, b *leasedBench) {
 		{Consumer: consumer, MessageID: "c", Tenant: "another", IdempotencyKey: "k"},
 		{Consumer: consumer, MessageID: "d", Tenant: "t", IdempotencyKey: "another"},
 	} {
-		unrelated[key] = b.took(t, key, shortLease)
+		unrelated[key] = b.requireLease(t, key, shortLease)
 	}
 
-	stale := b.took(t, first, shortLease)
+	stale := b.requireLease(t, first, shortLease)
 	current := b.takeOver(t, second)
 
 	for key, lease := range unrelated {
 		require.NoError(t, b.renew(key, lease, time.Hour), "the takeover ended the lease of %+v", key)
 	}
 
-	outcome, found := b.take(t, first, minute)
+	outcome, found := b.tryLease(t, first, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.Greater(t, found.Left, shortLease)
 	require.LessOrEqual(t, found.Left, minute)
 	require.ErrorIs(t, b.complete(first, stale), inbox.ErrLeaseLost)
 
 	require.NoError(t, b.complete(second, current))
-	outcome, _ = b.take(t, first, minute)
+	outcome, _ = b.tryLease(t, first, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 }
 
@@ -216,10 +216,10 @@ func transactionalDeliveryOfALeasedMessage(t *testing.T, b *leasedBench) {
 		return outcome
 	}
 
-	b.took(t, plainKey("held"), minute)
+	b.requireLease(t, plainKey("held"), minute)
 	require.Equal(t, inbox.InFlight, begin(plainKey("held")))
 
-	b.took(t, plainKey("expired"), shortLease)
+	b.requireLease(t, plainKey("expired"), shortLease)
 	testutil.EventuallyEqual(t, "the takeover of the expired lease", inbox.Fresh, func() inbox.Outcome {
 		return begin(plainKey("expired"))
 	}, patiently)
@@ -227,14 +227,14 @@ func transactionalDeliveryOfALeasedMessage(t *testing.T, b *leasedBench) {
 
 	require.Equal(t, inbox.Fresh, begin(plainKey("other")))
 
-	outcome, _ := b.take(t, plainKey("other"), minute)
+	outcome, _ := b.tryLease(t, plainKey("other"), minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 }
 
 func leasedRowsAreNeverPurged(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
-	lease := b.took(t, key, minute)
-	done := b.took(t, plainKey("b"), minute)
+	lease := b.requireLease(t, key, minute)
+	done := b.requireLease(t, plainKey("b"), minute)
 	require.NoError(t, b.complete(plainKey("b"), done))
 
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})

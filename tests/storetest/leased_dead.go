@@ -18,7 +18,7 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	store := b.LeasedStore.(DeadLetters)
 	dead := inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Payload: []byte("payload"), Error: "error"}
 
-	lease := b.took(t, key, minute)
+	lease := b.requireLease(t, key, minute)
 	require.ErrorIs(t, store.Bury(t.Context(), dead), inbox.ErrInFlight)
 
 	require.NoError(t, b.renew(key, lease, shortLease))
@@ -46,18 +46,18 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 func messageOfADeadProcessIsAccepted(t *testing.T, b *leasedBench) {
 	store := b.LeasedStore.(inboxstore.Acceptor)
 	accept := func(name string) inboxstore.Outcome {
-		e := parcel(name)
+		e := inboxEnvelope(name)
 		e.Consumer = plainKey(name).Consumer
 		results, err := store.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 		return results[0].Outcome
 	}
 
-	b.took(t, plainKey("held"), minute)
+	b.requireLease(t, plainKey("held"), minute)
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("held"))
 
-	b.took(t, plainKey("a"), shortLease)
-	testutil.EventuallyEqual(t, "the acceptance after the lease has expired", inboxstore.Accepted, func() inboxstore.Outcome {
+	b.requireLease(t, plainKey("a"), shortLease)
+	testutil.EventuallyEqual(t, "the acceptance after the expiry", inboxstore.Accepted, func() inboxstore.Outcome {
 		return accept("a")
 	}, patiently)
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("a"))
@@ -70,7 +70,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	store := b.LeasedStore.(inboxstore.Acceptor)
 	accept := func(key string) {
 		t.Helper()
-		e := parcel("held")
+		e := inboxEnvelope("held")
 		e.Consumer = plainKey("held").Consumer
 		e.IdempotencyKey = key
 
@@ -80,11 +80,11 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 		require.Equal(t, "held", results[0].Envelope.Message.UUID)
 	}
 
-	b.took(t, plainKey("held"), minute)
+	b.requireLease(t, plainKey("held"), minute)
 
 	handled := inbox.Key{Consumer: consumer, MessageID: "handled", IdempotencyKey: "k1"}
 	open := inbox.Key{Consumer: consumer, MessageID: "open", IdempotencyKey: "k2"}
-	require.NoError(t, b.complete(handled, b.took(t, handled, minute)))
+	require.NoError(t, b.complete(handled, b.requireLease(t, handled, minute)))
 
 	accept("k1")
 
@@ -100,7 +100,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 
 		both := plainKey("held")
 		both.IdempotencyKey = "k2"
-		again, lease := b.take(t, both, minute)
+		again, lease := b.tryLease(t, both, minute)
 		require.Equal(t, inbox.InFlight, again)
 		require.Greater(t, lease.Left, minute/2, "as long as the lease holds, not as long as the other transaction")
 

@@ -214,10 +214,10 @@ func (b *outboxBench) add(t testing.TB, envelopes ...outboxstore.Envelope) []out
 	return results
 }
 
-// claim leases up to limit rows for a minute.
-func (b *outboxBench) claim(t testing.TB, limit int) []outboxstore.Claimed {
+// claimUpTo leases up to limit rows for a minute.
+func (b *outboxBench) claimUpTo(t testing.TB, limit int) []outboxstore.Claimed {
 	t.Helper()
-	claimed, err := b.Claim(context.Background(), request(limit))
+	claimed, err := b.Claim(context.Background(), claimRequest(limit))
 	require.NoError(t, err)
 	return claimed
 }
@@ -228,7 +228,7 @@ func (b *outboxBench) claimAsMemory(t testing.TB) []outboxstore.Claimed {
 	if b.SQL {
 		return nil
 	}
-	return b.claim(t, 10)
+	return b.claimUpTo(t, 10)
 }
 
 // stats returns the number of rows in each state, without the age of the oldest row.
@@ -246,13 +246,13 @@ func (b *outboxBench) awaitStats(t testing.TB, what string, want outboxstore.Sta
 	testutil.EventuallyEqual(t, what, want, func() outboxstore.Stats { return b.stats(t) }, patiently)
 }
 
-// kill makes the pending messages with the given IDs dead.
-func (b *outboxBench) kill(t testing.TB, ids ...string) {
+// makeDead makes the pending messages with the given IDs dead.
+func (b *outboxBench) makeDead(t testing.TB, ids ...string) {
 	t.Helper()
 
 	remaining := slices.Clone(ids)
 	for len(remaining) > 0 {
-		claimed := b.claim(t, 100)
+		claimed := b.claimUpTo(t, 100)
 		require.NotEmpty(t, claimed)
 
 		var rejections []outboxstore.Rejection
@@ -276,7 +276,7 @@ func (b *outboxBench) kill(t testing.TB, ids ...string) {
 	}
 }
 
-func request(limit int) outboxstore.ClaimRequest {
+func claimRequest(limit int) outboxstore.ClaimRequest {
 	return outboxstore.ClaimRequest{Owner: "test", Limit: limit, Lease: time.Minute}
 }
 

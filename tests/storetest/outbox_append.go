@@ -38,7 +38,7 @@ func rollbackLeavesNothing(t *testing.T, b *outboxBench) {
 	})
 	require.ErrorIs(t, err, errUndo)
 
-	require.Empty(t, b.claim(t, 10))
+	require.Empty(t, b.claimUpTo(t, 10))
 	assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("a"))[0].Outcome)
 }
 
@@ -55,7 +55,7 @@ func savepointTakesItsRowsBack(t *testing.T, b *outboxBench) {
 		return nil
 	}))
 
-	assert.Equal(t, []string{"kept"}, ids(b.claim(t, 10)))
+	assert.Equal(t, []string{"kept"}, ids(b.claimUpTo(t, 10)))
 }
 
 func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
@@ -118,7 +118,7 @@ func storedEnvelopeIsReturned(t *testing.T, b *outboxBench) {
 	again := b.add(t, e)[0]
 	require.Equal(t, outboxstore.AlreadyEnqueued, again.Outcome)
 
-	for _, got := range []outboxstore.Envelope{again.Envelope, b.claim(t, 1)[0].Envelope} {
+	for _, got := range []outboxstore.Envelope{again.Envelope, b.claimUpTo(t, 1)[0].Envelope} {
 		assert.Equal(t, e.Message.Metadata, got.Message.Metadata)
 		assert.Equal(t, e.Message.Payload, got.Message.Payload)
 		got.Message = e.Message
@@ -158,7 +158,7 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 		return err
 	}))
 
-	assert.Equal(t, []string{"fine"}, ids(b.claim(t, 10)))
+	assert.Equal(t, []string{"fine"}, ids(b.claimUpTo(t, 10)))
 }
 
 func payloadIsAnyBytesAndIsCopied(t *testing.T, b *outboxBench) {
@@ -181,7 +181,7 @@ func payloadIsAnyBytesAndIsCopied(t *testing.T, b *outboxBench) {
 		return err
 	}))
 
-	claimed := b.claim(t, 10)
+	claimed := b.claimUpTo(t, 10)
 	require.Len(t, claimed, 2)
 	assert.Equal(t, every, []byte(claimed[0].Envelope.Message.Payload))
 	assert.Equal(t, message.Metadata{"k": "v"}, claimed[0].Envelope.Message.Metadata)
@@ -332,7 +332,7 @@ func callersTransactionIsJoined(t *testing.T, b *outboxBench) {
 		return errUndo
 	}), errUndo)
 
-	require.Empty(t, b.claim(t, 1))
+	require.Empty(t, b.claimUpTo(t, 1))
 }
 
 func ownTransactionWhateverTheContextCarries(t *testing.T, b *outboxBench) {
@@ -345,7 +345,7 @@ func ownTransactionWhateverTheContextCarries(t *testing.T, b *outboxBench) {
 		return errUndo
 	}), errUndo)
 
-	require.Equal(t, []string{"own"}, ids(b.claim(t, 10)))
+	require.Equal(t, []string{"own"}, ids(b.claimUpTo(t, 10)))
 }
 
 func waitForAnOpenTransactionIsBounded(t *testing.T, b *outboxBench) {
@@ -358,7 +358,7 @@ func waitForAnOpenTransactionIsBounded(t *testing.T, b *outboxBench) {
 		return nil
 	}))
 
-	require.Equal(t, []string{"a"}, ids(b.claim(t, 10)))
+	require.Equal(t, []string{"a"}, ids(b.claimUpTo(t, 10)))
 }
 
 func lockTimeoutOfTheTransactionIsUntouched(t *testing.T, b *outboxBench) {

@@ -27,10 +27,10 @@ func claimTakesTheOldestDueFirst(t *testing.T, b *outboxBench) {
 	future.OccurredAt = time.Now().Add(time.Hour)
 	b.add(t, envelope("new"), later, old, older, future)
 
-	first := b.claim(t, 2)
+	first := b.claimUpTo(t, 2)
 	assert.Equal(t, []string{"older", "old"}, ids(first))
-	assert.Equal(t, []string{"new", "from a clock ahead"}, ids(b.claim(t, 10)))
-	assert.Empty(t, b.claim(t, 10))
+	assert.Equal(t, []string{"new", "from a clock ahead"}, ids(b.claimUpTo(t, 10)))
+	assert.Empty(t, b.claimUpTo(t, 10))
 
 	assert.Equal(t, 1, first[0].Attempt)
 	assert.Equal(t, hourAgo.Add(-time.Hour).UTC(), first[0].Envelope.OccurredAt.UTC())
@@ -46,7 +46,7 @@ func delayedRowComesWhenItIsDue(t *testing.T, b *outboxBench) {
 
 	var got []string
 	testutil.EventuallyEqual(t, "the claims of the delayed rows", 3, func() int {
-		claimed := b.claim(t, 10)
+		claimed := b.claimUpTo(t, 10)
 		if time.Now().Before(e.DueAt) {
 			assert.Empty(t, claimed)
 		}
@@ -58,7 +58,7 @@ func delayedRowComesWhenItIsDue(t *testing.T, b *outboxBench) {
 func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"), keyed("b", "k"), keyed("c", "k"))
 
-	short := request(10)
+	short := claimRequest(10)
 	short.Lease = 50 * time.Millisecond
 	first, err := b.Claim(t.Context(), short)
 	require.NoError(t, err)
@@ -67,7 +67,7 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 	time.Sleep(short.Lease) // the leases expire one by one, and a claim of b alone would block c
 	var second []outboxstore.Claimed
 	testutil.EventuallyEqual(t, "the takeover of the expired leases", 3, func() int {
-		second = append(second, b.claim(t, 10)...)
+		second = append(second, b.claimUpTo(t, 10)...)
 		return len(second)
 	}, patiently)
 
@@ -114,7 +114,7 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 					return
 				}
 
-				claimed, err := store.Claim(t.Context(), request(10))
+				claimed, err := store.Claim(t.Context(), claimRequest(10))
 				if !assert.NoError(t, err) {
 					return
 				}
@@ -144,12 +144,12 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("a1", "a"), keyed("b1", "b"), keyed("a2", "a"), keyed("a3", "a"), keyed("b2", "b"), envelope("free"))
 
-	perKey := request(10)
+	perKey := claimRequest(10)
 	perKey.PerKey = 2
 	first, err := b.Claim(t.Context(), perKey)
 	require.NoError(t, err)
 	require.Equal(t, []string{"a1", "b1", "a2", "b2", "free"}, ids(first))
-	require.Empty(t, b.claim(t, 10), "a3 waits for a1 and a2")
+	require.Empty(t, b.claimUpTo(t, 10), "a3 waits for a1 and a2")
 
 	leaseOf := map[string]outboxstore.Lease{}
 	for _, c := range first {
@@ -159,16 +159,16 @@ func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 	// a2 is released while a1 is still leased.
 	_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: leaseOf["a2"]}})
 	require.NoError(t, err)
-	require.Empty(t, b.claim(t, 10))
+	require.Empty(t, b.claimUpTo(t, 10))
 
 	// a1 is rejected and will be retried in an hour, which blocks its ordering key.
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: leaseOf["a1"], Delay: time.Hour, Allowed: 5}})
 	require.NoError(t, err)
-	require.Empty(t, b.claim(t, 10))
+	require.Empty(t, b.claimUpTo(t, 10))
 
 	_, err = b.Complete(t.Context(), []outboxstore.Lease{leaseOf["b1"], leaseOf["b2"], leaseOf["free"]}, retainRows)
 	require.NoError(t, err)
-	require.Empty(t, b.claim(t, 10))
+	require.Empty(t, b.claimUpTo(t, 10))
 }
 
 func aGapEndsALane(t *testing.T, b *outboxBench) {
@@ -184,7 +184,7 @@ func (b *bench) requireClaimStopsAtAGap(
 	add func(outboxstore.Envelope),
 ) {
 	claim := func(limit int) []outboxstore.Claimed {
-		claimed, err := queue.Claim(t.Context(), request(limit))
+		claimed, err := queue.Claim(t.Context(), claimRequest(limit))
 		require.NoError(t, err)
 		return claimed
 	}
@@ -228,11 +228,11 @@ func (b *bench) requireClaimStopsAtAGap(
 func deadRowLetsItsKeyGoOn(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("1", "k"), keyed("2", "k"))
 
-	out := b.claim(t, 1)
+	out := b.claimUpTo(t, 1)
 	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: out[0].Lease, Error: "no", Allowed: 1}})
 	require.NoError(t, err)
 
-	assert.Equal(t, []string{"2"}, ids(b.claim(t, 10)))
+	assert.Equal(t, []string{"2"}, ids(b.claimUpTo(t, 10)))
 }
 
 func batchHoldsManyKeysInTurn(t *testing.T, b *outboxBench) {
@@ -249,10 +249,10 @@ func batchHoldsManyKeysInTurn(t *testing.T, b *outboxBench) {
 	}
 
 	b.add(t, append(batch, keyed("due", "z"))...)
-	assert.Equal(t, []string{"due"}, ids(b.claim(t, 10)), "the first claim finds a key behind many scheduled keys")
+	assert.Equal(t, []string{"due"}, ids(b.claimUpTo(t, 10)), "the first claim finds a key behind many scheduled keys")
 
 	b.add(t, keyed("first", "a"))
-	assert.Equal(t, []string{"first"}, ids(b.claim(t, 10)))
+	assert.Equal(t, []string{"first"}, ids(b.claimUpTo(t, 10)))
 }
 
 func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
@@ -265,7 +265,7 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 
 	keys := map[string]bool{}
 	for range 6 {
-		claimed := b.claim(t, 1)
+		claimed := b.claimUpTo(t, 1)
 		require.Len(t, claimed, 1)
 		keys[claimed[0].Envelope.OrderingKey] = true
 		_, err := b.Complete(t.Context(), leases(claimed), retainRows)
@@ -280,7 +280,7 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 // a cursor.
 func rowThatIsCommittedLateIsPublished(t *testing.T, b *outboxBench) {
 	p := &broker{}
-	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
+	start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
 
 	late := envelope("late")
 	late.DueAt = time.Now().Add(-time.Hour)

@@ -17,7 +17,7 @@ import (
 
 func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("first"), envelope("second"), envelope("third"))
-	claimed := b.claim(t, 10)
+	claimed := b.claimUpTo(t, 10)
 
 	released := time.Now()
 	n, err := b.Release(t.Context(), []outboxstore.Release{
@@ -27,7 +27,7 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	assert.Equal(t, 2, n)
 
-	again := b.claim(t, 10)
+	again := b.claimUpTo(t, 10)
 	require.Equal(t, "first", ids(again)[0])
 	assert.Equal(t, 2, again[0].Attempt)
 	assert.Zero(t, again[0].Rejections)
@@ -35,7 +35,7 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 
 	delayed := again[1:] // on a slow machine, it may already have been claimed with the first message
 	testutil.Eventually(t, "a claim of the delayed row", func() bool {
-		delayed = append(delayed, b.claim(t, 10)...)
+		delayed = append(delayed, b.claimUpTo(t, 10)...)
 		return len(delayed) > 0
 	}, patiently)
 	assert.GreaterOrEqual(t, time.Since(released), 290*time.Millisecond)
@@ -48,7 +48,7 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 
 func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
-	short := request(1)
+	short := claimRequest(1)
 	short.Lease = 100 * time.Millisecond
 	claimed, err := b.Claim(t.Context(), short)
 	require.NoError(t, err)
@@ -61,7 +61,7 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a renewal needs the current lease token")
 
 	time.Sleep(150 * time.Millisecond) // outlast the original lease; there is no event to wait for
-	require.Empty(t, b.claim(t, 1))
+	require.Empty(t, b.claimUpTo(t, 1))
 
 	_, err = b.Complete(t.Context(), leases(claimed), retainRows)
 	require.NoError(t, err)
@@ -71,7 +71,7 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 
 func writeBackOutlivesTheCallersContext(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"), envelope("b"), envelope("c"))
-	claimed := b.claim(t, 10)
+	claimed := b.claimUpTo(t, 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 
@@ -81,9 +81,9 @@ func writeBackOutlivesTheCallersContext(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	_, err = b.Reject(ctx, []outboxstore.Rejection{{Lease: claimed[2].Lease, Allowed: 2}})
 	require.NoError(t, err)
-	assert.Equal(t, []string{"b", "c"}, ids(b.claim(t, 10)))
+	assert.Equal(t, []string{"b", "c"}, ids(b.claimUpTo(t, 10)))
 
-	_, err = b.Claim(ctx, request(1))
+	_, err = b.Claim(ctx, claimRequest(1))
 	require.ErrorIs(t, err, context.Canceled)
 }
 
@@ -91,12 +91,12 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
 
 	for range 10 {
-		_, err := b.Release(t.Context(), []outboxstore.Release{{Lease: b.claim(t, 1)[0].Lease}})
+		_, err := b.Release(t.Context(), []outboxstore.Release{{Lease: b.claimUpTo(t, 1)[0].Lease}})
 		require.NoError(t, err)
 	}
 
 	for i := range 3 {
-		claimed := b.claim(t, 1)
+		claimed := b.claimUpTo(t, 1)
 		require.Len(t, claimed, 1)
 		assert.Equal(t, i, claimed[0].Rejections)
 		_, err := b.Reject(t.Context(), []outboxstore.Rejection{{
@@ -106,7 +106,7 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 		}})
 		require.NoError(t, err)
 	}
-	require.Empty(t, b.claim(t, 1))
+	require.Empty(t, b.claimUpTo(t, 1))
 
 	stats, err := b.Stats(t.Context())
 	require.NoError(t, err)
@@ -121,7 +121,7 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 
 func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
-	claimed := b.claim(t, 1)
+	claimed := b.claimUpTo(t, 1)
 
 	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{
 		Lease:   claimed[0].Lease,
@@ -130,7 +130,7 @@ func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 		Hold:    true,
 	}})
 	require.NoError(t, err)
-	require.Empty(t, b.claim(t, 1))
+	require.Empty(t, b.claimUpTo(t, 1))
 
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{
 		Lease:   claimed[0].Lease,
@@ -148,7 +148,7 @@ func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) {
 	// The outbox gets rows in every state.
 	b.add(t, envelope("published 1"), envelope("published 2"), envelope("dead"))
-	out := b.claim(t, 3)
+	out := b.claimUpTo(t, 3)
 	_, err := b.Complete(t.Context(), leases(out)[:2], retainRows)
 	require.NoError(t, err)
 
@@ -156,7 +156,7 @@ func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) 
 	require.NoError(t, err)
 
 	b.add(t, envelope("leased"))
-	b.claim(t, 1)
+	b.claimUpTo(t, 1)
 	b.add(t, envelope("pending"))
 
 	n, err := b.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour})
@@ -189,7 +189,7 @@ func rowThatCannotBeDecodedComesWithItsFault(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("bad"), envelope("good"))
 	b.doTable(t, "UPDATE %s SET metadata = '[1' WHERE message_id = 'bad'")
 
-	claimed := b.claim(t, 10)
+	claimed := b.claimUpTo(t, 10)
 	require.Equal(t, []string{"bad", "good"}, ids(claimed))
 	require.Error(t, claimed[0].Fault)
 	require.NoError(t, claimed[1].Fault)
@@ -210,7 +210,7 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 	for _, keep := range []bool{true, false} {
 		a := fmt.Sprint("a", keep)
 		b.add(t, envelope(a), envelope(fmt.Sprint("b", keep)))
-		claimed := b.claim(t, 10)
+		claimed := b.claimUpTo(t, 10)
 
 		forged := claimed[1].Lease
 		forged.Receipt = "forged"
@@ -242,18 +242,18 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 
 		// All rows of one claim share a lease token. A stale token must be rejected even if the
 		// same call passes the row's current token for another row.
-		b.claim(t, 10)
+		b.claimUpTo(t, 10)
 		c := fmt.Sprint("c", keep)
 		d := fmt.Sprint("d", keep)
 		e := fmt.Sprint("e", keep)
 		b.add(t, envelope(c), envelope(d))
 
-		before := b.claim(t, 10)
+		before := b.claimUpTo(t, 10)
 		_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: before[0].Lease}})
 		require.NoError(t, err)
 
 		b.add(t, envelope(e))
-		now := b.claim(t, 10)
+		now := b.claimUpTo(t, 10)
 		require.Equal(t, []string{c, e}, ids(now))
 
 		n, err = b.Complete(t.Context(), []outboxstore.Lease{before[0].Lease, before[1].Lease, now[1].Lease}, keep)

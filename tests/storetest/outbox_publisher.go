@@ -27,7 +27,7 @@ func publisherStagesIntoTheMessagesOwnUnitOfWork(t *testing.T, b *outboxBench) {
 	}))
 	require.NoError(t, publisher.Close())
 
-	claimed := b.claim(t, 10)
+	claimed := b.claimUpTo(t, 10)
 	require.Equal(t, []string{"b", "a"}, ids(claimed))
 
 	e := claimed[0].Envelope
@@ -49,7 +49,7 @@ func publisherRefusesAnotherPayloadUnderTheSameID(t *testing.T, b *outboxBench) 
 		return nil
 	}))
 
-	assert.Len(t, b.claim(t, 10), 2)
+	assert.Len(t, b.claimUpTo(t, 10), 2)
 }
 
 func publisherWritesNothingWhenOneMessageHasNoUnitOfWork(t *testing.T, b *outboxBench) {
@@ -59,7 +59,7 @@ func publisherWritesNothingWhenOneMessageHasNoUnitOfWork(t *testing.T, b *outbox
 		return nil
 	}))
 
-	assert.Empty(t, b.claim(t, 10))
+	assert.Empty(t, b.claimUpTo(t, 10))
 }
 
 func commitWakes(t *testing.T, b *outboxBench) {

@@ -29,14 +29,14 @@ func (b *outboxBench) list(t testing.TB, filter outboxstore.Filter) []outboxstor
 
 func listByEveryField(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("published"), keyed("published in order", "k"))
-	_, err := b.Complete(t.Context(), leases(b.claim(t, 2)), retainRows)
+	_, err := b.Complete(t.Context(), leases(b.claimUpTo(t, 2)), retainRows)
 	require.NoError(t, err)
 
 	b.add(t, envelope("refused"), keyed("refused in order", "l"))
-	b.kill(t, "refused", "refused in order")
+	b.makeDead(t, "refused", "refused in order")
 
 	b.add(t, envelope("held"), keyed("held in order", "m"))
-	b.claim(t, 2)
+	b.claimUpTo(t, 2)
 
 	other := keyed("other", "k")
 	other.Topic = "audit"
@@ -145,14 +145,14 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 
 func requeueAndDiscardTouchDeadRowsOnly(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("published"))
-	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), retainRows)
+	_, err := b.Complete(t.Context(), leases(b.claimUpTo(t, 1)), retainRows)
 	require.NoError(t, err)
 
 	b.add(t, envelope("dead 1"), envelope("dead 2"), envelope("dead 3"))
-	b.kill(t, "dead 1", "dead 2", "dead 3")
+	b.makeDead(t, "dead 1", "dead 2", "dead 3")
 
 	b.add(t, envelope("held"))
-	held := b.claim(t, 1)
+	held := b.claimUpTo(t, 1)
 	b.add(t, envelope("waits"))
 
 	seqs := map[string]int64{}
@@ -211,8 +211,8 @@ func requeueAndDiscardTouchDeadRowsOnly(t *testing.T, b *outboxBench) {
 
 func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("1", "k"), keyed("2", "k"), keyed("3", "k"), envelope("free"))
-	b.kill(t, "1")
-	b.kill(t, "2")
+	b.makeDead(t, "1")
+	b.makeDead(t, "2")
 
 	changed, err := b.RequeueAll(t.Context(), outboxstore.Filter{OrderingKey: "k"})
 	require.NoError(t, err)
@@ -222,7 +222,7 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 
 	var order []string
 	testutil.EventuallyEqual(t, "the claims of all rows of the key", 4, func() int {
-		for _, c := range b.claim(t, 10) {
+		for _, c := range b.claimUpTo(t, 10) {
 			if c.Envelope.OrderingKey != "" {
 				order = append(order, c.Envelope.Message.UUID)
 			}
@@ -248,8 +248,8 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	}
 	b.add(t, batch...)
 
-	refusing := &broker{fail: failing(outboxstore.Rejected(errBroker), "0", "1", "17")}
-	f := forwarder(t, b, refusing, outboxstore.ForwarderConfig{MaxRejections: 1})
+	refusing := &broker{fail: failMessages(outboxstore.Rejected(errBroker), "0", "1", "17")}
+	f := newForwarder(t, b, refusing, outboxstore.ForwarderConfig{MaxRejections: 1})
 	testutil.EventuallyNoError(t, "the other messages to be published", func() error {
 		return runOnceAndCount(t, f, refusing, n-3)
 	}, patiently)
@@ -268,7 +268,7 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	}
 
 	p := &broker{}
-	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
+	start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
 
 	changed, err := b.RequeueAll(t.Context(), outboxstore.Filter{Topic: "orders"})
 	require.NoError(t, err)

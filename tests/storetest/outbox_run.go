@@ -42,7 +42,7 @@ func start(t testing.TB, f *outboxstore.Forwarder) (stop func() error) {
 
 func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 	p := &broker{}
-	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Batch: 50}))
+	stop := start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{Batch: 50}))
 
 	const n = 500
 	for i := range n / 100 {
@@ -67,7 +67,7 @@ func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 
 func commitWakesTheForwarderAtOnce(t *testing.T, b *outboxBench) {
 	p := &broker{}
-	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
+	start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
 
 	for i := range 5 {
 		b.add(t, envelope(fmt.Sprint("free", i)), keyed(fmt.Sprint("keyed", i), "k"))
@@ -77,7 +77,7 @@ func commitWakesTheForwarderAtOnce(t *testing.T, b *outboxBench) {
 
 func otherProcessesPoll(t *testing.T, b *outboxBench) {
 	p := &broker{}
-	start(t, forwarder(t, b.second, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
+	start(t, newForwarder(t, b.second, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
 
 	b.add(t, envelope("a"))
 	testutil.EventuallyEqual(t, "a poll to find the message", 1, p.count, patiently)
@@ -142,7 +142,7 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 
 	for i := range 3 {
 		store := []OutboxStore{b.OutboxStore, b.second}[i%2]
-		start(t, forwarder(t, store, p, outboxstore.ForwarderConfig{
+		start(t, newForwarder(t, store, p, outboxstore.ForwarderConfig{
 			Batch:         30,
 			Workers:       6,
 			PerKey:        7,
@@ -184,20 +184,20 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 		<-release
 		return nil
 	}}
-	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 3, DrainTimeout: patience}))
+	stop := start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 3, DrainTimeout: patience}))
 
 	for range 3 {
 		testutil.Receive(t, "the start of a publish", begun, patiently)
 	}
 
-	stopped := ask(stop)
+	stopped := inBackground(stop)
 	b.awaitStats(t, "the release of the waiting rows", outboxstore.Stats{Pending: 47, Leased: 3})
 
 	close(release)
 	require.NoError(t, testutil.Receive(t, "the forwarder to stop", stopped, patiently))
 	assert.Equal(t, 3, p.count(), "what had begun was finished, nothing else was begun")
 	assert.Equal(t, outboxstore.Stats{Pending: 47}, b.stats(t))
-	assert.Len(t, b.claim(t, 100), 47)
+	assert.Len(t, b.claimUpTo(t, 100), 47)
 }
 
 func publisherThatDoesNotReturnCannotHoldRun(t *testing.T, b *outboxBench) {
@@ -213,7 +213,10 @@ func publisherThatDoesNotReturnCannotHoldRun(t *testing.T, b *outboxBench) {
 	}}
 
 	log := testlog.New()
-	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond, Logger: log}))
+	stop := start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{
+		DrainTimeout: 50 * time.Millisecond,
+		Logger:       log,
+	}))
 	testutil.EventuallyEqual(t, "the other message to be published", 1, p.count, patiently)
 
 	// Wait for this before stopping, because Run waits only a limited time for the database.
@@ -235,7 +238,7 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 	for round := 0; ; round++ {
 		id := fmt.Sprint("slow", round)
 		b.add(t, envelope(id))
-		stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond}))
+		stop := start(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond}))
 		testutil.Receive(t, "the start of the publish", begun, patiently)
 
 		began := time.Now()
@@ -246,7 +249,7 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 		}
 
 		require.NoError(t, err)
-		claimed := b.claim(t, 10)
+		claimed := b.claimUpTo(t, 10)
 		require.Contains(t, ids(claimed), id)
 		assert.Zero(t, claimed[0].Rejections)
 
@@ -265,12 +268,12 @@ func panicGoesOnInTheCallersGoroutine(t *testing.T, b *outboxBench) {
 	}}
 
 	log := testlog.New()
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 1, Logger: log})
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 1, Logger: log})
 
 	require.PanicsWithValue(t, "boom", func() { _ = f.Run(context.Background()) })
 	assert.Equal(t, outboxstore.Stats{Pending: 1, Leased: 1}, b.stats(t))
 	assert.True(t, log.Has("error", "panicked", "boom", "outbox_run.go"), "the entry has the stack of the panic")
-	assert.Equal(t, []string{"b"}, ids(b.claim(t, 10)))
+	assert.Equal(t, []string{"b"}, ids(b.claimUpTo(t, 10)))
 }
 
 // A machine that stalls for longer than the lease legitimately loses it. In that case the test is
@@ -284,7 +287,7 @@ func leaseIsRenewedWhilePublishingAndNoLonger(t *testing.T, b *outboxBench) {
 // renewedWhilePublishing blocks the publish of one row, and checks that its lease is renewed until PublishTimeout and
 // then expires. It returns false if the lease was lost early.
 func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) bool {
-	b.claim(t, 10) // claim the rows that the previous round released
+	b.claimUpTo(t, 10) // claim the rows that the previous round released
 	key := lease.String()
 	slow := b.add(t, keyed("slow "+key, key), keyed("behind "+key, key))[0].Seq
 
@@ -293,9 +296,9 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 		<-release
 		return nil
 	}}
-	source := &renewals{Source: b, of: slow}
+	source := &renewalCounter{Source: b, of: slow}
 
-	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{
+	stop := start(t, newForwarder(t, source, p, outboxstore.ForwarderConfig{
 		Lease: lease, PublishTimeout: 2 * lease, DrainTimeout: 50 * time.Millisecond,
 	}))
 	defer func() {
@@ -312,7 +315,7 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 
 	var taken []outboxstore.Claimed
 	testutil.Eventually(t, "the takeover of the slow row", func() bool {
-		claimed, err := b.second.Claim(context.Background(), request(10))
+		claimed, err := b.second.Claim(context.Background(), claimRequest(10))
 		require.NoError(t, err)
 		taken = append(taken, claimed...)
 		return len(taken) > 0
@@ -322,16 +325,16 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 	return true
 }
 
-// renewals wraps a source and counts the renewals that do and do not include a given row. It also
+// renewalCounter wraps a source and counts the renewals that do and do not include a given row. It also
 // records whether a lease was lost.
-type renewals struct {
+type renewalCounter struct {
 	outboxstore.Source
 	of            int64
 	with, without atomic.Int32
 	lost          atomic.Bool
 }
 
-func (r *renewals) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
+func (r *renewalCounter) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
 	counter := &r.without
 	for _, l := range leases {
 		if l.Seq == r.of {
@@ -352,7 +355,7 @@ func (r *renewals) Renew(ctx context.Context, leases []outboxstore.Lease, lease 
 }
 
 func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
-	source := &flaky{Source: b}
+	source := &outageSource{Source: b}
 	p := &broker{fail: func(_ string, msg *message.Message) error {
 		if msg.UUID == "first" {
 			source.down.Store(true) // after the claim, before the outcome is recorded
@@ -361,7 +364,7 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 	}}
 
 	log := testlog.New()
-	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{
+	stop := start(t, newForwarder(t, source, p, outboxstore.ForwarderConfig{
 		MaxPause: 50 * time.Millisecond,
 		Poll:     10 * time.Millisecond,
 		Logger:   log,
@@ -385,7 +388,7 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 
 func runMayBeStoppedBeforeItStartsAndStartedAgain(t *testing.T, b *outboxBench) {
 	p := &broker{}
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{})
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{})
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.NoError(t, f.Run(ended))
@@ -422,7 +425,7 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			// Otherwise one message could fail while another succeeds. That failure would count as
 			// a rejection, and MaxRejections is 1.
 			pauses := 0
-			source := &claiming{Source: b, before: func() {
+			source := &hookedSource{Source: b, before: func() {
 				before := pauses
 				pauses = log.Count("error", unavailable)
 				if pauses > before && mayRecover.Load() {
@@ -430,7 +433,7 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 				}
 			}}
 
-			f := forwarder(t, source, p, outboxstore.ForwarderConfig{
+			f := newForwarder(t, source, p, outboxstore.ForwarderConfig{
 				MaxPause:      100 * time.Millisecond,
 				Poll:          50 * time.Millisecond,
 				MaxRejections: 1,
@@ -457,33 +460,33 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 	}
 }
 
-// claiming wraps a source and calls a hook before each claim.
-type claiming struct {
+// hookedSource wraps a source and calls a hook before each claim.
+type hookedSource struct {
 	outboxstore.Source
 	before func()
 }
 
-func (c *claiming) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (c *hookedSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	c.before()
 	return c.Source.Claim(ctx, r)
 }
 
-// flaky wraps a source and simulates a database outage while down is true.
-type flaky struct {
+// outageSource wraps a source and simulates a database outage while down is true.
+type outageSource struct {
 	outboxstore.Source
 	down atomic.Bool
 }
 
 var errDatabase = errors.New("the database is gone")
 
-func (f *flaky) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (f *outageSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if f.down.Load() {
 		return nil, errDatabase
 	}
 	return f.Source.Claim(ctx, r)
 }
 
-func (f *flaky) Complete(ctx context.Context, l []outboxstore.Lease, keep bool) (int, error) {
+func (f *outageSource) Complete(ctx context.Context, l []outboxstore.Lease, keep bool) (int, error) {
 	if f.down.Load() {
 		return 0, errDatabase
 	}

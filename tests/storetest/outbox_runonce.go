@@ -18,8 +18,8 @@ import (
 
 var errBroker = errors.New("broker says no")
 
-// forwarder creates a forwarder. Its retry delay is one millisecond, unless cfg sets one.
-func forwarder(
+// newForwarder creates a forwarder. Its retry delay is one millisecond, unless cfg sets one.
+func newForwarder(
 	t testing.TB,
 	source outboxstore.Source,
 	publisher message.Publisher,
@@ -61,8 +61,8 @@ func awaitBrokerError(t *testing.T, f *outboxstore.Forwarder) {
 	}, patiently)
 }
 
-// failing returns a function for broker.fail that returns err for the given message IDs.
-func failing(err error, ids ...string) func(string, *message.Message) error {
+// failMessages returns a function for broker.fail that returns err for the given message IDs.
+func failMessages(err error, ids ...string) func(string, *message.Message) error {
 	return func(_ string, msg *message.Message) error {
 		if slices.Contains(ids, msg.UUID) {
 			return err
@@ -74,7 +74,7 @@ func failing(err error, ids ...string) func(string, *message.Message) error {
 func runOncePublishesOneBatchInOrder(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("c"), keyed("k1", "k"), envelope("a"), keyed("k2", "k"), envelope("b"))
 	p := &broker{}
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{Batch: 4})
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{Batch: 4})
 
 	n, err := f.RunOnce(t.Context())
 	require.NoError(t, err)
@@ -95,7 +95,7 @@ func runOncePublishesOneBatchInOrder(t *testing.T, b *outboxBench) {
 func retentionZeroDeletesAtCompletion(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
 
-	_, err := forwarder(t, b, &broker{}, outboxstore.ForwarderConfig{DeleteForwarded: true}).RunOnce(t.Context())
+	_, err := newForwarder(t, b, &broker{}, outboxstore.ForwarderConfig{DeleteForwarded: true}).RunOnce(t.Context())
 	require.NoError(t, err)
 
 	assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("a"))[0].Outcome)
@@ -117,7 +117,7 @@ func messageArrivesAsItWasSent(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	time.Sleep(5 * time.Millisecond) // make sure that rich is due by the database clock too
 
-	_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
+	_, err := newForwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"plain", "rich"}, p.ids())
 	assert.True(t, p.taken[0].Equals(plain.Message))
@@ -141,19 +141,19 @@ func cancellationStopsBeforeTheNextMessage(t *testing.T, b *outboxBench) {
 		return nil
 	}}
 
-	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(ctx)
+	n, err := newForwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	assert.Equal(t, 2, n)
 
-	claimed := b.claim(t, 10)
+	claimed := b.claimUpTo(t, 10)
 	assert.Equal(t, []string{"c"}, ids(claimed), "a and b are completed, and c is released immediately")
 	assert.Zero(t, claimed[0].Rejections)
 }
 
 func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("bad", "k"), keyed("behind", "k"), envelope("other"), keyed("other key", "l"))
-	p := &broker{fail: failing(outboxstore.Rejected(errBroker), "bad")}
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{
+	p := &broker{fail: failMessages(outboxstore.Rejected(errBroker), "bad")}
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{
 		MaxRejections: 2,
 		MinRetry:      100 * time.Millisecond,
 		MaxRetry:      100 * time.Millisecond,
@@ -185,8 +185,8 @@ func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 // published. The broker may have become unavailable partway through the claimed messages.
 func outageBesideASuccessSpendsNothing(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("good"), envelope("late"))
-	p := &broker{fail: failing(outboxstore.Unavailable(errBroker), "late")}
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1})
+	p := &broker{fail: failMessages(outboxstore.Unavailable(errBroker), "late")}
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1})
 
 	_, err := f.RunOnce(t.Context())
 	require.ErrorIs(t, err, outboxstore.ErrUnavailable)
@@ -197,8 +197,8 @@ func outageBesideASuccessSpendsNothing(t *testing.T, b *outboxBench) {
 
 func unclassifiedFailureIsARejectionOnlyBesideASuccess(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("poison", "k"), keyed("behind", "k"))
-	p := &broker{fail: failing(errBroker, "poison")}
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1, MaxPause: time.Millisecond})
+	p := &broker{fail: failMessages(errBroker, "poison")}
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1, MaxPause: time.Millisecond})
 
 	for range 5 { // while no other message succeeds, it is retried and never becomes dead
 		awaitBrokerError(t, f)
@@ -224,7 +224,7 @@ func undecodableRowDiesAlone(t *testing.T, b *outboxBench) {
 	b.doTable(t, "UPDATE %s SET metadata = 'no JSON' WHERE message_id = 'bad'")
 	p := &broker{}
 
-	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
+	n, err := newForwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, 3, n)
 	assert.Equal(t, []string{"a", "behind", "z"}, p.ids())
@@ -241,11 +241,11 @@ func panicGoesOnAfterTheOthersAreWrittenBack(t *testing.T, b *outboxBench) {
 		return nil
 	}}
 
-	f := forwarder(t, b, p, outboxstore.ForwarderConfig{})
+	f := newForwarder(t, b, p, outboxstore.ForwarderConfig{})
 
 	require.PanicsWithValue(t, "boom", func() { _, _ = f.RunOnce(t.Context()) })
 	assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1}, b.stats(t))
-	assert.Equal(t, []string{"rest"}, ids(b.claim(t, 10)), "the key is closed until the lease expires")
+	assert.Equal(t, []string{"rest"}, ids(b.claimUpTo(t, 10)), "the key is closed until the lease expires")
 
 	if b.SQL {
 		assert.Equal(t, 1, b.countRows(t, "message_id = 'bomb' AND rejections = 1 AND state = 'leased'"))
@@ -258,7 +258,7 @@ func panicGoesOnAfterTheOthersAreWrittenBack(t *testing.T, b *outboxBench) {
 func runOnceRenewsBetweenMessages(t *testing.T, b *outboxBench) {
 	for lease := 2 * time.Second; ; lease *= 3 {
 		require.Less(t, lease, 20*time.Second, "a lease was not renewed")
-		b.claim(t, 10) // claim the rows that the previous round released
+		b.claimUpTo(t, 10) // claim the rows that the previous round released
 
 		for i := range 4 {
 			b.add(t, envelope(fmt.Sprint(i, lease)))
@@ -267,11 +267,11 @@ func runOnceRenewsBetweenMessages(t *testing.T, b *outboxBench) {
 		stolen := 0
 		p := &broker{fail: func(string, *message.Message) error {
 			time.Sleep(lease/4 + 50*time.Millisecond) // a slow broker: the four messages take longer than one lease
-			stolen += len(b.claim(t, 10))
+			stolen += len(b.claimUpTo(t, 10))
 			return nil
 		}}
 
-		n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
+		n, err := newForwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
 		if stolen == 0 && n == 4 {
 			require.NoError(t, err)
 			return
@@ -291,14 +291,14 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 			if msg.UUID == slow {
 				stalled = true
 				time.Sleep(lease + 200*time.Millisecond) // simulate a stall that outlasts the lease
-				claimed, err := b.second.Claim(context.Background(), request(10))
+				claimed, err := b.second.Claim(context.Background(), claimRequest(10))
 				assert.NoError(t, err)
 				assert.Len(t, claimed, 2)
 			}
 			return nil
 		}}
 
-		_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
+		_, err := newForwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
 		if stalled {
 			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 			assert.Equal(t, []string{slow}, p.ids())
@@ -306,7 +306,7 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 		}
 
 		testutil.EventuallyNoError(t, "an empty outbox for the next round", func() error {
-			if _, err := forwarder(t, b, &broker{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context()); err != nil {
+			if _, err := newForwarder(t, b, &broker{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context()); err != nil {
 				return err
 			}
 			if stats := b.stats(t); stats != (outboxstore.Stats{}) {
@@ -330,7 +330,7 @@ func outageSpendsNothing(t *testing.T, b *outboxBench) {
 
 		down := &broker{fail: func(string, *message.Message) error { return failure }}
 
-		f := forwarder(t, b, down, outboxstore.ForwarderConfig{MaxPause: time.Millisecond})
+		f := newForwarder(t, b, down, outboxstore.ForwarderConfig{MaxPause: time.Millisecond})
 		for range 6 {
 			awaitBrokerError(t, f)
 		}
@@ -340,7 +340,7 @@ func outageSpendsNothing(t *testing.T, b *outboxBench) {
 
 		p := &broker{}
 		testutil.EventuallyNoError(t, "every message to be published", func() error {
-			return runOnceAndCount(t, forwarder(t, b, p, outboxstore.ForwarderConfig{}), p, 40)
+			return runOnceAndCount(t, newForwarder(t, b, p, outboxstore.ForwarderConfig{}), p, 40)
 		}, patiently)
 
 		for _, row := range b.list(t, outboxstore.Filter{}) {
@@ -361,7 +361,7 @@ func nothingIsOpenWhilePublishing(t *testing.T, b *outboxBench) {
 		})
 	}}
 
-	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
+	n, err := newForwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
 	require.Equal(t, 1, b.countRows(t, "source = 'free' AND state = 'forwarded'"))

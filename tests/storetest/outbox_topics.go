@@ -23,8 +23,8 @@ func onTopic(topic string, e outboxstore.Envelope) outboxstore.Envelope {
 	return e
 }
 
-// needsFilter skips the test if a custom store or dialect cannot filter by topic.
-func (b *outboxBench) needsFilter(t *testing.T) {
+// skipWithoutTopicFilter skips the test if a custom store or dialect cannot filter by topic.
+func (b *outboxBench) skipWithoutTopicFilter(t *testing.T) {
 	t.Helper()
 
 	filtered := outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")}
@@ -43,19 +43,19 @@ func (b *outboxBench) needsFilter(t *testing.T) {
 		t.Skip("the store ignores topic filters")
 	}
 
-	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), deleteRows)
+	_, err := b.Complete(t.Context(), leases(b.claimUpTo(t, 1)), deleteRows)
 	require.NoError(t, err)
 }
 
 func (b *outboxBench) claimOnly(t *testing.T, filter storage.TopicFilter, limit int) []outboxstore.Claimed {
 	t.Helper()
-	claimed, err := b.Claim(storage.WithOptions(t.Context(), storage.Options{Filter: filter}), request(limit))
+	claimed, err := b.Claim(storage.WithOptions(t.Context(), storage.Options{Filter: filter}), claimRequest(limit))
 	require.NoError(t, err)
 	return claimed
 }
 
 func claimSelectsTopics(t *testing.T, b *outboxBench) {
-	b.needsFilter(t)
+	b.skipWithoutTopicFilter(t)
 
 	topics := []string{
 		"orders",
@@ -115,7 +115,7 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 }
 
 func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
-	b.needsFilter(t)
+	b.skipWithoutTopicFilter(t)
 
 	onlyA := storage.OnlyTopics("a")
 	onlyB := storage.OnlyTopics("b")
@@ -126,7 +126,7 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 		onTopic("a", envelope("free")))
 	assert.Empty(t, b.claimOnly(t, onlyB, 10))
 
-	short := request(10)
+	short := claimRequest(10)
 	short.Lease = time.Millisecond
 	first, err := b.Claim(storage.WithOptions(t.Context(), storage.Options{Filter: onlyA}), short)
 	require.NoError(t, err)
@@ -149,7 +149,7 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 
 // The excluded rows are older, and have more keys than an unfiltered claim scans in one statement.
 func claimPassesExcludedRows(t *testing.T, b *outboxBench) {
-	b.needsFilter(t)
+	b.skipWithoutTopicFilter(t)
 
 	var excluded []outboxstore.Envelope
 	for i := range 1010 {
@@ -172,7 +172,7 @@ func claimPassesExcludedRows(t *testing.T, b *outboxBench) {
 
 // The forwarders poll too rarely for this test, so it passes only if they are woken.
 func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
-	b.needsFilter(t)
+	b.skipWithoutTopicFilter(t)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

@@ -34,8 +34,8 @@ func (b *storedBench) postpone(
 	return attempts
 }
 
-// failed returns a broker delivery whose handler has failed.
-func failed(id string) inbox.Postponed {
+// failedDelivery returns a broker delivery whose handler has failed.
+func failedDelivery(id string) inbox.Postponed {
 	return inbox.Postponed{
 		Key:     plainKey(id),
 		UUID:    id,
@@ -50,7 +50,7 @@ func failed(id string) inbox.Postponed {
 func redelivered(t *testing.T, msg *message.Message) inbox.Postponed {
 	t.Helper()
 	return inbox.Postponed{
-		Key:      keyOf(t, msg),
+		Key:      deliveredKey(t, msg),
 		UUID:     msg.UUID,
 		Topic:    "orders",
 		Payload:  msg.Payload,
@@ -62,18 +62,18 @@ func redelivered(t *testing.T, msg *message.Message) inbox.Postponed {
 // A retry has the same ID, payload, metadata and key as the original delivery, and is processed
 // once.
 func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
-	p := failed("order 7")
+	p := failedDelivery("order 7")
 	p.UUID = "\xff"
 	p.Payload = []byte{0, 0xff}
 	p.Key.Tenant = "t"
 	p.Key.IdempotencyKey = "k"
 	p.Metadata = map[string]string{"k": "v", "\xfe": "key", "binary": "\x00\xff", "": "empty"}
 
-	tombstone := failed("tombstone")
+	tombstone := failedDelivery("tombstone")
 	tombstone.Payload = nil
 	tombstone.Metadata = map[string]string{"Gr\xf6\xdfe": "cp1252", "Gr?e": "clean", "Gr??e": "clean as well"}
 
-	twin := failed("order 7 anew") // a different message with the same idempotency key
+	twin := failedDelivery("order 7 anew") // a different message with the same idempotency key
 	twin.Key.Tenant = "t"
 	twin.Key.IdempotencyKey = "k"
 
@@ -81,19 +81,19 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	assert.Equal(t, 2, b.postpone(t, t.Context(), p, moment), "the second delay replaces the first")
 	b.postpone(t, t.Context(), twin, 2*moment)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	assert.Equal(t, p.UUID, msg.UUID)
 	assert.Equal(t, p.Payload, []byte(msg.Payload))
 	assert.Equal(t, p.Metadata, map[string]string(msg.Metadata))
-	assert.Equal(t, p.Key, keyOf(t, msg))
+	assert.Equal(t, p.Key, deliveredKey(t, msg))
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 
 	msg = awaitDelivery(t, messages)
-	assert.Equal(t, twin.Key, keyOf(t, msg))
+	assert.Equal(t, twin.Key, deliveredKey(t, msg))
 
-	b.requireHandled(t, inbox.Duplicate, b.StoredStore, keyOf(t, msg))
+	b.requireHandled(t, inbox.Duplicate, b.StoredStore, deliveredKey(t, msg))
 	msg.Ack()
 
 	b.postpone(t, t.Context(), tombstone, moment)
@@ -101,7 +101,7 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	assert.Nil(t, []byte(msg.Payload))
 	assert.Equal(t, tombstone.Metadata, map[string]string(msg.Metadata))
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "order 7", "tombstone")
 }
@@ -109,13 +109,13 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 // A4, A5: a copy in the retry queue does not block another delivery of the same message. If that
 // delivery succeeds, the copy is skipped as a duplicate.
 func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
-	b.postpone(t, t.Context(), failed("a"), moment)
+	b.postpone(t, t.Context(), failedDelivery("a"), moment)
 
 	b.requireHandled(t, inbox.Fresh, b.second, plainKey("a"))
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
-	b.requireHandled(t, inbox.Duplicate, b.StoredStore, keyOf(t, msg))
+	b.requireHandled(t, inbox.Duplicate, b.StoredStore, deliveredKey(t, msg))
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -124,9 +124,9 @@ func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 
 // An accepted message keeps its sequence number and its message ID when it fails.
 func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
-	first := b.take(t, parcel("a"))[0]
+	first := b.accept(t, inboxEnvelope("a"))[0]
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 
 	for n := 1; n < 4; n++ {
 		msg := awaitDelivery(t, messages)
@@ -140,9 +140,9 @@ func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 
-	changed := parcel("a")
+	changed := inboxEnvelope("a")
 	changed.Message.Payload = []byte("changed")
-	again := b.take(t, changed)[0]
+	again := b.accept(t, changed)[0]
 	assert.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
 	assert.Equal(t, first.Seq, again.Seq)
 	assert.True(t, again.Conflict)
@@ -153,13 +153,13 @@ func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 	var all []inboxstore.Envelope
 	for _, id := range []string{"x0", "x1", "y0", "x2"} {
-		e := parcel(id)
+		e := inboxEnvelope(id)
 		e.OrderingKey = id[:1]
 		all = append(all, e)
 	}
-	b.take(t, all...)
+	b.accept(t, all...)
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 
@@ -177,7 +177,7 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 			continue
 		}
 
-		b.done(t, msg)
+		b.handleAndAck(t, msg)
 		order = append(order, msg.UUID)
 	}
 
@@ -207,7 +207,7 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 	require.False(t, queueBehind("x0"), "it came again, and is the first")
 	require.False(t, queueBehind("y0"))
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Workers = 4
 
 	messages, _ := subscribe(t, b.StoredStore, cfg)
@@ -215,10 +215,10 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 		msg := awaitDelivery(t, messages)
 		require.Equal(t, want, msg.UUID)
 		require.True(t, queueBehind("x3"), "while one of them is handled")
-		b.done(t, msg)
+		b.handleAndAck(t, msg)
 	}
 
-	b.done(t, awaitDelivery(t, messages))
+	b.handleAndAck(t, awaitDelivery(t, messages))
 	testutil.Eventually(t, "the ordering key to be unblocked", func() bool { return !queueBehind("x4") }, patiently)
 	b.requireEffects(t, "x0", "x1", "x2", "x3")
 }
@@ -244,8 +244,8 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 
 	require.NoError(t, b.postponer().Retire(t.Context(), plainKey("x0")))
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
-	b.done(t, awaitDelivery(t, messages)) // x1
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
+	b.handleAndAck(t, awaitDelivery(t, messages)) // x1
 
 	b.postpone(t, t.Context(), ordered("y0"), never)
 	_, err = b.handle(b.second, plainKey("y0"), nil) // as if the process crashed before calling Retire
@@ -263,23 +263,23 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 // has taken over the delivery's lease, Postpone returns ErrInFlight.
 func countedAndNotKept(t *testing.T, b *storedBench) {
 	for n := 1; n < 3; n++ {
-		require.Equal(t, n, b.postpone(t, t.Context(), failed("a"), 0))
+		require.Equal(t, n, b.postpone(t, t.Context(), failedDelivery("a"), 0))
 	}
 
 	b.requireStored(t, inboxstore.Stored{})
 	_, _, err := b.postponer().Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: consumer}}, nil)
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
 
-	b.take(t, parcel("held"))
+	b.accept(t, inboxEnvelope("held"))
 
 	stale, _, unsubscribe := receiveExpiring(t, b.StoredStore, minLease)
-	others, _ := subscribe(t, b.second, quick())
+	others, _ := subscribe(t, b.second, fastPolling())
 	msg := awaitDelivery(t, others)
 
 	_, _, err = b.postponer().Postpone(context.WithoutCancel(stale.Context()), redelivered(t, stale), retryAfter(never))
 	require.ErrorIs(t, err, inbox.ErrInFlight)
 
-	b.requireHandled(t, inbox.Fresh, b.second, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.second, deliveredKey(t, msg))
 
 	msg.Ack()
 	stale.Nack()
@@ -289,9 +289,9 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 
 // An interrupted retry is redelivered. Its attempt count and last error do not change.
 func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
-	b.postpone(t, t.Context(), failed("a"), moment)
+	b.postpone(t, t.Context(), failedDelivery("a"), moment)
 
-	messages, unsubscribe := subscribe(t, b.StoredStore, quick())
+	messages, unsubscribe := subscribe(t, b.StoredStore, fastPolling())
 	for range 3 {
 		awaitDelivery(t, messages).Nack()
 	}
@@ -302,10 +302,10 @@ func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	assert.Equal(t, "away", rows[0].LastError)
 	assert.Equal(t, 1, rows[0].Attempts)
 
-	changed, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
+	changed, err := b.StoredStore.(retryQueueOperator).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	require.Zero(t, changed.Changed, "the retry is running")
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 	unsubscribe()
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func failedWithKey(id, orderingKey string) inbox.Postponed {
-	p := failed(id)
+	p := failedDelivery(id)
 	p.OrderingKey = orderingKey
 	return p
 }
@@ -41,16 +41,16 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 		b.postpone(t, b.routed(t.Context(), delivery.Details{}), failedWithKey(text, text), never)
 	}
 
-	accepted := parcel("accepted")
+	accepted := inboxEnvelope("accepted")
 	accepted.OrderingKey = "accepted"
-	b.take(t, accepted)
+	b.accept(t, accepted)
 
 	require.NoError(t, b.Bury(b.routed(t.Context(), delivery.Details{UUID: "dead", OrderingKey: "dead"}),
 		inbox.Dead{
 			Consumer:  consumer,
 			MessageID: "dead",
 			Topic:     "orders",
-			Payload:   failed("dead").Payload,
+			Payload:   failedDelivery("dead").Payload,
 			Error:     "failed",
 			Attempts:  1,
 		}))

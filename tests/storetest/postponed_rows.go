@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// waitingLister is a store with the operator's methods for the retry queue.
-type waitingLister interface {
+// retryQueueOperator is a store with the operator's methods for the retry queue.
+type retryQueueOperator interface {
 	ListWaiting(ctx context.Context, filter inboxstore.DeadFilter) ([]inboxstore.WaitingRow, error)
 	ReadWaiting(ctx context.Context, seq int64) (inboxstore.WaitingRow, error)
 	RetryNow(ctx context.Context, seqs ...int64) (inboxstore.Changed, error)
@@ -29,22 +29,22 @@ type waitingLister interface {
 
 func (b *storedBench) waiting(t *testing.T, filter inboxstore.DeadFilter) []inboxstore.WaitingRow {
 	t.Helper()
-	rows, err := b.StoredStore.(waitingLister).ListWaiting(t.Context(), filter)
+	rows, err := b.StoredStore.(retryQueueOperator).ListWaiting(t.Context(), filter)
 	require.NoError(t, err)
 	return rows
 }
 
 // An operator can list retrying messages, and either retry them immediately or make them dead.
 func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
-	store := b.StoredStore.(waitingLister)
+	store := b.StoredStore.(retryQueueOperator)
 	for i := range 4 {
-		p := failed(fmt.Sprint("m", i))
+		p := failedDelivery(fmt.Sprint("m", i))
 		p.Error = fmt.Sprint("error ", i)
 		b.postpone(t, t.Context(), p, never)
 	}
 
-	b.take(t, parcel("no failure"))
-	other := failed("elsewhere")
+	b.accept(t, inboxEnvelope("no failure"))
+	other := failedDelivery("elsewhere")
 	other.Key.Consumer = "mailing"
 	b.postpone(t, t.Context(), other, never)
 
@@ -94,9 +94,9 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 	require.Equal(t, 3, changed.Changed)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	for range 4 {
-		b.done(t, awaitDelivery(t, messages))
+		b.handleAndAck(t, awaitDelivery(t, messages))
 	}
 
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
@@ -110,9 +110,9 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 // GiveUpAll skips a message whose idempotency key is leased by another delivery. That delivery may
 // fail permanently, which would leave this message as the only one that can do the work.
 func messageWhoseKeyIsBeingHandledIsNotGivenUp(t *testing.T, b *storedBench) {
-	store := b.StoredStore.(waitingLister)
+	store := b.StoredStore.(retryQueueOperator)
 	for _, id := range []string{"a", "b"} {
-		p := failed(id)
+		p := failedDelivery(id)
 		p.Key.IdempotencyKey = "key of " + id
 		b.postpone(t, t.Context(), p, never)
 	}
@@ -133,14 +133,14 @@ func messageWhoseKeyIsBeingHandledIsNotGivenUp(t *testing.T, b *storedBench) {
 // An accepted message keeps its envelope fields, such as topic and content type, when it fails or
 // becomes dead.
 func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
-	e := parcel("a")
+	e := inboxEnvelope("a")
 	e.Topic = "orders.created"
 	e.ContentType = "text/plain"
 	e.Source = "shop"
 	e.OccurredAt = time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
-	b.take(t, e)
+	b.accept(t, e)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	for range 2 {
 		msg := awaitDelivery(t, messages)
 		b.postpone(t, msg.Context(), redelivered(t, msg), moment)
@@ -151,7 +151,7 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	p := redelivered(t, msg)
 	require.True(t, inboxstore.WasAccepted(msg.Context(), p.Key))
 
-	store := b.StoredStore.(waitingLister)
+	store := b.StoredStore.(retryQueueOperator)
 	requireOriginalFields := func(got outboxstore.Envelope) {
 		t.Helper()
 		assert.Equal(t, "orders.created", got.Topic)
@@ -173,7 +173,7 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 
 	// An operator makes a second message dead.
 	e.Message.UUID = "b"
-	b.take(t, e)
+	b.accept(t, e)
 	msg = awaitDelivery(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
@@ -190,10 +190,10 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 // Purging a processed message's inbox row also deletes its copy in the retry queue. Otherwise the
 // copy would later be processed again.
 func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
-	b.postpone(t, t.Context(), failed("a"), never)
+	b.postpone(t, t.Context(), failedDelivery("a"), never)
 	_, err := b.handle(b.second, plainKey("a"), nil)
 	require.NoError(t, err)
-	b.postpone(t, t.Context(), failed("b"), never)
+	b.postpone(t, t.Context(), failedDelivery("b"), never)
 
 	// SQLite's clock has a resolution of one millisecond.
 	testutil.Eventually(t, "the purge of the inbox row", func() bool {
@@ -225,7 +225,7 @@ func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 	require.Len(t, rows, 3)
 	assert.Contains(t, rows[2].LastError, "waits behind")
 
-	changed, err := b.StoredStore.(waitingLister).GiveUpAll(t.Context(), inboxstore.DeadFilter{})
+	changed, err := b.StoredStore.(retryQueueOperator).GiveUpAll(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	assert.Equal(t, inboxstore.Changed{Asked: 3, Changed: 3}, changed)
 	b.requireStored(t, inboxstore.Stored{Dead: 3})
@@ -235,12 +235,12 @@ func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 // key.
 func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 	for _, id := range []string{"x0", "x1"} {
-		e := parcel(id)
+		e := inboxEnvelope(id)
 		e.OrderingKey = "x"
-		b.take(t, e)
+		b.accept(t, e)
 	}
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
@@ -248,13 +248,13 @@ func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 	rows := b.waiting(t, inboxstore.DeadFilter{Consumer: consumer})
 	require.Len(t, rows, 1)
 
-	_, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
+	_, err := b.StoredStore.(retryQueueOperator).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 
 	msg = awaitDelivery(t, messages)
 	require.Equal(t, "x1", msg.UUID)
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
-	require.Equal(t, yes, b.take(t, parcel("x0"))[0].Outcome, "its id is free")
+	require.Equal(t, newlyAccepted, b.accept(t, inboxEnvelope("x0"))[0].Outcome, "its id is free")
 }

@@ -159,13 +159,13 @@ func newStoredBench(t *testing.T, open func(testing.TB) (store, second StoredSto
 
 const consumer = "billing"
 
-// parcel returns an envelope with the given message ID for the test consumer.
-func parcel(id string) inboxstore.Envelope {
+// inboxEnvelope returns an envelope with the given message ID for the test consumer.
+func inboxEnvelope(id string) inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: consumer, Envelope: envelope(id)}
 }
 
-// take accepts the envelopes in a new transaction and commits it.
-func (b *storedBench) take(t testing.TB, envelopes ...inboxstore.Envelope) []inboxstore.Result {
+// accept accepts the envelopes in a new transaction and commits it.
+func (b *storedBench) accept(t testing.TB, envelopes ...inboxstore.Envelope) []inboxstore.Result {
 	t.Helper()
 	results, err := b.AcceptOwn(context.Background(), envelopes...)
 	require.NoError(t, err)
@@ -183,8 +183,8 @@ func (b *storedBench) requireStored(t testing.TB, want inboxstore.Stored) {
 	}, patiently)
 }
 
-// quick returns a subscriber configuration with short poll and retry intervals.
-func quick() inboxstore.SubscriberConfig {
+// fastPolling returns a subscriber configuration with short poll and retry intervals.
+func fastPolling() inboxstore.SubscriberConfig {
 	return inboxstore.SubscriberConfig{
 		Workers:      1,
 		Poll:         5 * time.Millisecond,
@@ -232,7 +232,7 @@ func receiveExpiring(
 
 	for ; ; lease *= 2 {
 		require.Less(t, lease, patience, "the message is not delivered")
-		cfg := quick()
+		cfg := fastPolling()
 		cfg.Lease = lease
 		cfg.HandleTimeout = lease
 
@@ -249,8 +249,8 @@ func receiveExpiring(
 // minLease is the shortest valid [inboxstore.SubscriberConfig.Lease].
 const minLease = 100 * time.Millisecond
 
-// keyOf returns the inbox key of a message that the durable inbox delivered.
-func keyOf(t testing.TB, msg *message.Message) inbox.Key {
+// deliveredKey returns the inbox key of a message that the durable inbox delivered.
+func deliveredKey(t testing.TB, msg *message.Message) inbox.Key {
 	t.Helper()
 	key, ok := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
 	require.True(t, ok, "the delivery carries no claim")
@@ -305,11 +305,11 @@ func (b *storedBench) effectOn(ctx context.Context, work *uow.UnitOfWork, name s
 // plainKey returns the key of a broker delivery to the test consumer.
 func plainKey(id string) inbox.Key { return inbox.Key{Consumer: consumer, MessageID: id} }
 
-// parcels returns n envelopes with the IDs m-000, m-001 and so on.
-func parcels(n int) []inboxstore.Envelope {
+// inboxEnvelopes returns n envelopes with the IDs m-000, m-001 and so on.
+func inboxEnvelopes(n int) []inboxstore.Envelope {
 	all := make([]inboxstore.Envelope, n)
 	for i := range all {
-		all[i] = parcel(fmt.Sprintf("m-%03d", i))
+		all[i] = inboxEnvelope(fmt.Sprintf("m-%03d", i))
 	}
 	return all
 }

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	yes = inboxstore.Accepted
-	no  = inboxstore.AlreadyAccepted
+	newlyAccepted   = inboxstore.Accepted
+	alreadyAccepted = inboxstore.AlreadyAccepted
 )
 
 func acceptNeedsAUnitOfWork(t *testing.T, b *storedBench) {
-	_, err := b.Accept(t.Context(), parcel("a"))
+	_, err := b.Accept(t.Context(), inboxEnvelope("a"))
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 	b.requireStored(t, inboxstore.Stored{})
 }
@@ -33,29 +33,40 @@ func acceptNeedsAUnitOfWork(t *testing.T, b *storedBench) {
 // For one consumer, both the message ID and the idempotency key identify a message, regardless of
 // the topic. Results are returned in the order of the arguments.
 func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
-	first := parcel("stored")
+	first := inboxEnvelope("stored")
 	first.IdempotencyKey = "k1"
 	first.Tenant = "t"
-	seq := b.take(t, first)[0].Seq
+	seq := b.accept(t, first)[0].Seq
 
-	sameKey := parcel("other id")
+	sameKey := inboxEnvelope("other id")
 	sameKey.IdempotencyKey = "k1"
 	sameKey.Tenant = "t"
 
-	otherTenant := parcel("other tenant")
+	otherTenant := inboxEnvelope("other tenant")
 	otherTenant.IdempotencyKey = "k1"
 
-	otherTopic := parcel("stored")
+	otherTopic := inboxEnvelope("stored")
 	otherTopic.Topic = "audit"
 
-	otherConsumer := parcel("stored")
+	otherConsumer := inboxEnvelope("stored")
 	otherConsumer.Consumer = "audit"
 
-	results := b.take(t, parcel("z"), parcel("stored"), sameKey, parcel("a"), otherTenant, otherTopic, otherConsumer,
-		parcel("z"), sameKey)
+	results := b.accept(t, inboxEnvelope("z"), inboxEnvelope("stored"), sameKey, inboxEnvelope("a"),
+		otherTenant, otherTopic, otherConsumer,
+		inboxEnvelope("z"), sameKey)
 
 	stored, outcomes := acceptedIDs(results)
-	assert.Equal(t, []inboxstore.Outcome{yes, no, no, yes, yes, no, yes, no, no}, outcomes)
+	assert.Equal(t, []inboxstore.Outcome{
+		newlyAccepted,
+		alreadyAccepted,
+		alreadyAccepted,
+		newlyAccepted,
+		newlyAccepted,
+		alreadyAccepted,
+		newlyAccepted,
+		alreadyAccepted,
+		alreadyAccepted,
+	}, outcomes)
 	assert.Equal(t, []string{"z", "stored", "stored", "a", "other tenant", "stored", "stored", "z", "stored"}, stored)
 
 	assert.Equal(t, seq, results[1].Seq)
@@ -72,7 +83,7 @@ func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 }
 
 func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
-	e := parcel("a")
+	e := inboxEnvelope("a")
 	e.Tenant = "t"
 	e.IdempotencyKey = "ik"
 	e.OrderingKey = "ok"
@@ -82,10 +93,10 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 	e.DueAt = time.Date(2021, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.Message.Metadata = message.Metadata{"html": "<a href=\"x\">&\u2028</a>", "empty": "", "k\"ey": "\\ \n ü"}
 	e.Message.Payload = []byte{0, 1, 0xff, '\''}
-	b.take(t, e)
+	b.accept(t, e)
 
-	again := b.take(t, e)[0]
-	require.Equal(t, no, again.Outcome)
+	again := b.accept(t, e)[0]
+	require.Equal(t, alreadyAccepted, again.Outcome)
 	assert.Equal(t, e.Message.Metadata, again.Envelope.Message.Metadata)
 	assert.Equal(t, e.Message.Payload, again.Envelope.Message.Payload)
 
@@ -96,8 +107,8 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 		Consumer: consumer,
 		Envelope: outboxstore.Envelope{Message: message.NewMessage("bare", nil)},
 	}
-	b.take(t, bare)
-	assert.Equal(t, consumer, b.take(t, bare)[0].Envelope.Topic, "without a topic it is the consumer's name")
+	b.accept(t, bare)
+	assert.Equal(t, consumer, b.accept(t, bare)[0].Envelope.Topic, "without a topic it is the consumer's name")
 }
 
 // B1, A4: a broker message that has been processed cannot be accepted again under the same ID or
@@ -108,12 +119,12 @@ func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 	key.IdempotencyKey = "k"
 	b.requireHandled(t, inbox.Fresh, b.StoredStore, key)
 
-	other := parcel("other id")
+	other := inboxEnvelope("other id")
 	other.Tenant = "t"
 	other.IdempotencyKey = "k"
 
-	for _, r := range b.take(t, parcel("by broker"), other) {
-		assert.Equal(t, no, r.Outcome)
+	for _, r := range b.accept(t, inboxEnvelope("by broker"), other) {
+		assert.Equal(t, alreadyAccepted, r.Outcome)
 		assert.Zero(t, r.Seq)
 		assert.False(t, r.Conflict)
 		assert.Equal(t, "by broker", r.Envelope.Message.UUID, "the one that came first")
@@ -132,8 +143,8 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 		err  error
 		want inboxstore.Outcome
 	}{
-		{err: nil, want: no},
-		{err: errUndo, want: yes},
+		{err: nil, want: alreadyAccepted},
+		{err: errUndo, want: newlyAccepted},
 	} {
 		id := fmt.Sprint("m", int(outcome.want))
 		staged := make(chan struct{})
@@ -142,7 +153,7 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_ = b.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
-				_, err := b.Accept(ctx, parcel(id))
+				_, err := b.Accept(ctx, inboxEnvelope(id))
 				assert.NoError(t, err)
 				close(staged)
 				<-finish
@@ -151,12 +162,12 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 		})
 
 		testutil.Receive(t, "the first Accept", staged, patiently)
-		answer := ask(func() inboxstore.Outcome {
-			results, err := b.second.AcceptOwn(context.Background(), parcel(id), parcel(id+"+"))
+		answer := inBackground(func() inboxstore.Outcome {
+			results, err := b.second.AcceptOwn(context.Background(), inboxEnvelope(id), inboxEnvelope(id+"+"))
 			if !assert.NoError(t, err) {
 				return 0
 			}
-			assert.Equal(t, yes, results[1].Outcome)
+			assert.Equal(t, newlyAccepted, results[1].Outcome)
 			return results[0].Outcome
 		})
 
@@ -170,10 +181,10 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 
 func waitForAnOpenAcceptIsBounded(t *testing.T, b *storedBench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		_, err := b.Accept(ctx, parcel("a"))
+		_, err := b.Accept(ctx, inboxEnvelope("a"))
 		require.NoError(t, err)
 
-		_, err = b.second.AcceptOwn(t.Context(), parcel("a"))
+		_, err = b.second.AcceptOwn(t.Context(), inboxEnvelope("a"))
 		require.Error(t, err)
 		return nil
 	}))
@@ -183,13 +194,13 @@ func waitForAnOpenAcceptIsBounded(t *testing.T, b *storedBench) {
 
 func rollbackLeavesNothingAccepted(t *testing.T, b *storedBench) {
 	require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		_, err := b.Accept(ctx, parcel("a"))
+		_, err := b.Accept(ctx, inboxEnvelope("a"))
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
 
 	b.requireStored(t, inboxstore.Stored{})
-	assert.Equal(t, yes, b.take(t, parcel("a"))[0].Outcome)
+	assert.Equal(t, newlyAccepted, b.accept(t, inboxEnvelope("a"))[0].Outcome)
 }
 
 // Accepted messages are rolled back with the caller's transaction, whether it is passed as an
@@ -203,16 +214,16 @@ func callersTransactionAccepts(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		tx := conn.Native()
 
-		results, err := store.AcceptTx(context.Background(), tx, parcel("given"))
+		results, err := store.AcceptTx(context.Background(), tx, inboxEnvelope("given"))
 		require.NoError(t, err)
-		assert.Equal(t, yes, results[0].Outcome)
+		assert.Equal(t, newlyAccepted, results[0].Outcome)
 
-		results, err = b.Accept(ctx, parcel("given"), parcel("carried"))
+		results, err = b.Accept(ctx, inboxEnvelope("given"), inboxEnvelope("carried"))
 		require.NoError(t, err)
-		assert.Equal(t, no, results[0].Outcome)
-		assert.Equal(t, yes, results[1].Outcome)
+		assert.Equal(t, alreadyAccepted, results[0].Outcome)
+		assert.Equal(t, newlyAccepted, results[1].Outcome)
 
-		_, err = store.AcceptTx(context.Background(), tx, parcel("refused"), parcel(""))
+		_, err = store.AcceptTx(context.Background(), tx, inboxEnvelope("refused"), inboxEnvelope(""))
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
 		return errUndo
 	}), errUndo)
@@ -222,17 +233,17 @@ func callersTransactionAccepts(t *testing.T, b *storedBench) {
 
 func ownAcceptWhateverTheContextCarries(t *testing.T, b *storedBench) {
 	require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		_, err := b.Accept(ctx, parcel("carried"))
+		_, err := b.Accept(ctx, inboxEnvelope("carried"))
 		require.NoError(t, err)
 
-		_, err = b.AcceptOwn(ctx, parcel("own"))
+		_, err = b.AcceptOwn(ctx, inboxEnvelope("own"))
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
 
-	results := b.take(t, parcel("carried"), parcel("own"))
+	results := b.accept(t, inboxEnvelope("carried"), inboxEnvelope("own"))
 	_, outcomes := acceptedIDs(results)
-	require.Equal(t, []inboxstore.Outcome{yes, no}, outcomes)
+	require.Equal(t, []inboxstore.Outcome{newlyAccepted, alreadyAccepted}, outcomes)
 }
 
 func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
@@ -243,17 +254,17 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 
 	batch := make([]inboxstore.Envelope, n)
 	for i := range batch {
-		batch[i] = parcel(fmt.Sprintf("id-%d", (i*7919)%n))
+		batch[i] = inboxEnvelope(fmt.Sprintf("id-%d", (i*7919)%n))
 		if i%2 == 0 {
 			batch[i].Consumer = "audit"
 		}
 	}
 
-	results := b.take(t, batch...)
+	results := b.accept(t, batch...)
 	require.Len(t, results, n)
 
 	for i, r := range results {
-		require.Equal(t, yes, r.Outcome)
+		require.Equal(t, newlyAccepted, r.Outcome)
 		require.Equal(t, batch[i].Consumer, r.Envelope.Consumer)
 		require.Equal(t, batch[i].Message.UUID, r.Envelope.Message.UUID)
 		if i > 1 {
@@ -261,8 +272,8 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 		}
 	}
 
-	for _, r := range b.take(t, batch...) {
-		require.Equal(t, no, r.Outcome)
+	for _, r := range b.accept(t, batch...) {
+		require.Equal(t, alreadyAccepted, r.Outcome)
 	}
 }
 
@@ -288,9 +299,9 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 					at = n - 1 - i
 				}
 
-				batch[i] = parcel(fmt.Sprintf("%d-%d", round, at))
+				batch[i] = inboxEnvelope(fmt.Sprintf("%d-%d", round, at))
 				if at%2 == 0 { // same idempotency key, different message ID
-					batch[i] = parcel(fmt.Sprintf("%d-%d-%d", side, round, (at*7919)%1000))
+					batch[i] = inboxEnvelope(fmt.Sprintf("%d-%d-%d", side, round, (at*7919)%1000))
 					batch[i].IdempotencyKey = fmt.Sprintf("%d-%d", round, at)
 				}
 
@@ -304,7 +315,7 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 				assert.NoError(t, store.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
 					results, err := store.Accept(ctx, batch...)
 					for _, r := range results {
-						if r.Outcome == yes {
+						if r.Outcome == newlyAccepted {
 							fresh[side]++
 						}
 					}
@@ -320,27 +331,27 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 
 func everyFaultIsNamedBeforeAnythingIsWritten(t *testing.T, b *storedBench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		nobody := parcel("a")
+		nobody := inboxEnvelope("a")
 		nobody.Consumer = ""
-		long := parcel("b")
+		long := inboxEnvelope("b")
 		long.Consumer = strings.Repeat("x", 256)
 
-		_, err := b.Accept(ctx, parcel("good"), nobody, long)
+		_, err := b.Accept(ctx, inboxEnvelope("good"), nobody, long)
 		require.ErrorIs(t, err, outboxstore.ErrInvalid)
 		assert.ErrorContains(t, err, "envelope 1: outboxstore: the envelope is invalid: Consumer is empty")
 		assert.ErrorContains(t, err, "envelope 2: outboxstore: the envelope is invalid: Consumer has 256 bytes")
 
-		other := parcel("")
+		other := inboxEnvelope("")
 		other.Consumer = "zzz" // sorts last, so it would be written last
-		big := parcel("big")
+		big := inboxEnvelope("big")
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
 
-		_, err = b.Accept(ctx, parcel("good"), other, big)
+		_, err = b.Accept(ctx, inboxEnvelope("good"), other, big)
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
 		assert.ErrorContains(t, err, "envelope 1: inbox: the message has no ID")
 		assert.ErrorContains(t, err, "Message.Payload has 1048577 bytes, at most 1048576")
 
-		_, err = b.Accept(ctx, parcel("fine"))
+		_, err = b.Accept(ctx, inboxEnvelope("fine"))
 		return err
 	}))
 

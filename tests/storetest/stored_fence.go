@@ -18,7 +18,7 @@ import (
 // A broker delivery of an accepted message is a duplicate, whether that message is pending, running
 // or processed. The accepted message is processed once.
 func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+	b.accept(t, inboxEnvelope("a"))
 	requireBrokerDeliveryIsSkipped := func() {
 		t.Helper()
 		b.requireHandled(t, inbox.Duplicate, b.second, plainKey("a"))
@@ -28,12 +28,12 @@ func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 	requireBrokerDeliveryIsSkipped()
 
 	// The message is running.
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	requireBrokerDeliveryIsSkipped()
 
 	// The message is processed, but not yet acked.
-	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, deliveredKey(t, msg))
 	requireBrokerDeliveryIsSkipped()
 
 	msg.Ack()
@@ -46,11 +46,11 @@ func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 // An application may create two stores on one unit of work: one for the subscriber and one for the
 // handler.
 func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelope("a"))
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 
-	b.requireHandled(t, inbox.Fresh, b.second, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.second, deliveredKey(t, msg))
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -58,8 +58,8 @@ func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 }
 
 func deadMessageMayComeAgain(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	messages, unsubscribe := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelope("a"))
+	messages, unsubscribe := subscribe(t, b.StoredStore, fastPolling())
 	b.bury(t, awaitDelivery(t, messages))
 	unsubscribe()
 
@@ -84,16 +84,16 @@ func (b *storedBench) bury(t *testing.T, msg *message.Message) {
 // B6, B1: a dead message keeps its envelope. A new message with the same ID can be accepted, and
 // replaces the dead one.
 func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
-	first := parcel("a")
+	first := inboxEnvelope("a")
 	first.Tenant = "t"
 	first.IdempotencyKey = "k"
 	first.OrderingKey = "o"
 	first.ContentType = "text/plain"
 	first.Source = "shop"
 	first.Topic = "webhook"
-	b.take(t, first)
+	b.accept(t, first)
 
-	messages, unsubscribe := subscribe(t, b.StoredStore, quick())
+	messages, unsubscribe := subscribe(t, b.StoredStore, fastPolling())
 	b.bury(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
 
@@ -105,18 +105,18 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	dead.Message = first.Message
 	require.Equal(t, first.Envelope, dead, "it is kept as it was accepted")
 
-	fixed := parcel("a")
+	fixed := inboxEnvelope("a")
 	fixed.Message.Payload = []byte("fixed")
 	fixed.Tenant = "t"
 	fixed.IdempotencyKey = "k"
 
-	result := b.take(t, fixed)[0]
-	require.Equal(t, yes, result.Outcome)
+	result := b.accept(t, fixed)[0]
+	require.Equal(t, newlyAccepted, result.Outcome)
 
 	msg := awaitDelivery(t, messages)
 	assert.Equal(t, "fixed", string(msg.Payload))
 
-	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, deliveredKey(t, msg))
 
 	msg.Ack()
 	unsubscribe()
@@ -131,11 +131,11 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 // B6, A4: a dead-letter middleware acks a message whose handler has failed. That ack must not mark
 // the message as processed, so the handler runs if the message is resent.
 func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelope("a"))
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 
-	_, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error { return errUndo })
+	_, err := b.handle(b.StoredStore, deliveredKey(t, msg), func(context.Context) error { return errUndo })
 	require.ErrorIs(t, err, errUndo)
 
 	msg.Ack()
@@ -148,14 +148,14 @@ func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 // B6, B7: an accepted message becomes dead, is then delivered by a broker, and becomes dead again.
 // A replay uses the broker's version, without the envelope fields of the accepted version.
 func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
-	first := parcel("a")
+	first := inboxEnvelope("a")
 	first.ContentType = "text/old"
 	first.Source = "old"
 	first.OrderingKey = "old"
 	first.OccurredAt = time.Now()
-	b.take(t, first)
+	b.accept(t, first)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	b.bury(t, awaitDelivery(t, messages))
 
 	last := message.Metadata{"content-type": "text/new"}
@@ -180,23 +180,23 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	msg := awaitDelivery(t, messages)
 	require.Equal(t, last, msg.Metadata)
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 }
 
 // A9: the inbox row of an accepted message does not mark it as processed.
 func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+	b.accept(t, inboxEnvelope("a"))
 
 	abandoned, err := b.Abandon(t.Context(), plainKey("a"))
 	require.NoError(t, err)
 	require.True(t, abandoned)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
-	_, err = b.handle(b.StoredStore, keyOf(t, msg), nil)
+	_, err = b.handle(b.StoredStore, deliveredKey(t, msg), nil)
 	require.NoError(t, err)
 
-	abandoned, err = b.Abandon(t.Context(), keyOf(t, msg))
+	abandoned, err = b.Abandon(t.Context(), deliveredKey(t, msg))
 	require.NoError(t, err)
 	require.False(t, abandoned)
 
@@ -206,10 +206,10 @@ func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 // A18: Purge deletes the stored copies of processed messages. It never deletes pending or running
 // messages.
 func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
-	b.take(t, parcels(3)...)
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelopes(3)...)
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	handled := awaitDelivery(t, messages)
-	_, err := b.handle(b.StoredStore, keyOf(t, handled), nil)
+	_, err := b.handle(b.StoredStore, deliveredKey(t, handled), nil)
 	require.NoError(t, err)
 
 	handled.Ack()
@@ -239,39 +239,40 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 // A18, B1: after the inbox row of a processed message is purged, the same ID is accepted as a new
 // message, even if the old stored copy still exists.
 func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
-	e := parcel("a")
+	e := inboxEnvelope("a")
 	e.IdempotencyKey = "k"
-	b.take(t, e)
+	b.accept(t, e)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
-	b.done(t, awaitDelivery(t, messages))
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
+	b.handleAndAck(t, awaitDelivery(t, messages))
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
-	require.Equal(t, yes, b.take(t, e)[0].Outcome)
+	require.Equal(t, newlyAccepted, b.accept(t, e)[0].Outcome)
 
-	b.done(t, awaitDelivery(t, messages))
+	b.handleAndAck(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 }
 
 // Accepting a duplicate of a running message returns AlreadyAccepted immediately. It must not wait
 // for the handler, which may be slow.
 func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBench) {
-	e := parcel("a")
+	e := inboxEnvelope("a")
 	e.IdempotencyKey = "k"
-	b.take(t, e)
+	b.accept(t, e)
 
-	again := parcel("b")
+	again := inboxEnvelope("b")
 	again.IdempotencyKey = "k"
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
-	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
-		answer := ask(func() []inboxstore.Outcome {
+	outcome, err := b.handle(b.StoredStore, deliveredKey(t, msg), func(context.Context) error {
+		answer := inBackground(func() []inboxstore.Outcome {
 			results, err := b.second.AcceptOwn(context.Background(), e, again)
 			assert.NoError(t, err)
 			_, outcomes := acceptedIDs(results)
 			return outcomes
 		})
-		assert.Equal(t, []inboxstore.Outcome{no, no}, testutil.Receive(t, "the second Accept", answer, patiently))
+		assert.Equal(t, []inboxstore.Outcome{alreadyAccepted, alreadyAccepted},
+			testutil.Receive(t, "the second Accept", answer, patiently))
 		return nil
 	})
 	require.NoError(t, err)
@@ -284,19 +285,19 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 // The handler's transaction locks the message's row when it checks the lease token (fencing). While
 // that transaction is open, no other subscriber gets the message, even if the lease has expired.
 func fenceHidesTheRow(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+	b.accept(t, inboxEnvelope("a"))
 
 	handle := func(lease time.Duration) inbox.Outcome {
 		msg, lease, unsubscribe := receiveExpiring(t, b.StoredStore, lease)
 		defer unsubscribe()
 		defer msg.Ack()
 
-		outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
+		outcome, err := b.handle(b.StoredStore, deliveredKey(t, msg), func(context.Context) error {
 			if b.SingleWriter {
 				return nil // no other subscriber can claim while this transaction is open
 			}
 
-			others, stop := subscribe(t, b.second, quick())
+			others, stop := subscribe(t, b.second, fastPolling())
 			defer stop()
 
 			select {
@@ -325,21 +326,21 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 // One TryBeginBatch call can mix broker deliveries and durable inbox deliveries. It returns one
 // outcome for each.
 func fenceInABatch(t *testing.T, b *storedBench) {
-	b.take(t, parcels(2)...)
+	b.accept(t, inboxEnvelopes(2)...)
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	first := awaitDelivery(t, messages)
 	second := awaitDelivery(t, messages)
 
-	keys := []inbox.Key{plainKey("broker"), keyOf(t, first), plainKey(second.UUID), keyOf(t, second)}
+	keys := []inbox.Key{plainKey("broker"), deliveredKey(t, first), plainKey(second.UUID), deliveredKey(t, second)}
 	want := []inbox.Outcome{inbox.Fresh, inbox.Fresh, inbox.Duplicate, inbox.Fresh}
 	if store, ok := b.StoredStore.(LeasedStore); ok {
 		// A duplicate would be acked, although the leased handler can still fail.
 		running := plainKey("running")
 		leased := &leasedBench{bench: b.bench, LeasedStore: store}
-		leased.took(t, running, time.Hour)
+		leased.requireLease(t, running, time.Hour)
 		keys = append(keys, running, running)
 		want = append(want, inbox.InFlight, inbox.InFlight)
 	}
@@ -359,12 +360,12 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 // When the handler fails, its writes are rolled back but the lease stays valid. A retry in a new
 // transaction can still process the message.
 func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+	b.accept(t, inboxEnvelope("a"))
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	for range 2 {
-		_, err := b.handle(b.StoredStore, keyOf(t, msg), func(ctx context.Context) error {
+		_, err := b.handle(b.StoredStore, deliveredKey(t, msg), func(ctx context.Context) error {
 			assert.NoError(t, b.effectOn(ctx, b.work, "half done"))
 			return errUndo
 		})
@@ -373,7 +374,7 @@ func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 
 	b.requireStored(t, inboxstore.Stored{Leased: 1})
 
-	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, deliveredKey(t, msg))
 
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -388,14 +389,14 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 		n = 30
 	}
 
-	all := parcels(n)
-	b.take(t, all[:n/2]...)
+	all := inboxEnvelopes(n)
+	b.accept(t, all[:n/2]...)
 
 	var handlers sync.WaitGroup
 	var closers []func()
 	for i := range 4 {
 		store := []StoredStore{b.StoredStore, b.second}[i%2]
-		cfg := quick()
+		cfg := fastPolling()
 		cfg.Workers = 2
 		cfg.Batch = 10
 		messages, unsubscribe := subscribe(t, store, cfg)
@@ -430,7 +431,7 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 	}
 
-	b.take(t, all...)
+	b.accept(t, all...)
 	b.requireStored(t, inboxstore.Stored{})
 
 	for _, unsubscribe := range closers {

@@ -16,27 +16,27 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// done handles a message and acks it.
-func (b *storedBench) done(t *testing.T, msg *message.Message) {
+// handleAndAck handles a message and acks it.
+func (b *storedBench) handleAndAck(t *testing.T, msg *message.Message) {
 	t.Helper()
-	b.requireHandled(t, inbox.Fresh, b.StoredStore, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.StoredStore, deliveredKey(t, msg))
 	msg.Ack()
 }
 
 func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
-	e := parcel("a")
+	e := inboxEnvelope("a")
 	e.Topic = "orders_placed"
 	e.Tenant = "t"
 	e.IdempotencyKey = "k"
 	e.Message.Metadata = message.Metadata{"k": "v"}
-	b.take(t, e)
+	b.accept(t, e)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	assert.Equal(t, e.Message.Payload, msg.Payload)
 	assert.Equal(t, e.Message.Metadata, msg.Metadata)
 
-	key := keyOf(t, msg)
+	key := deliveredKey(t, msg)
 	assert.Equal(t, "t", key.Tenant)
 	assert.Equal(t, "k", key.IdempotencyKey)
 	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=",
@@ -48,16 +48,16 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 		assert.False(t, seen, "a claimed message is not a duplicate of itself")
 	}
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 	b.requireStored(t, inboxstore.Stored{})
-	assert.Equal(t, no, b.take(t, e)[0].Outcome)
+	assert.Equal(t, alreadyAccepted, b.accept(t, e)[0].Outcome)
 	b.requireEffects(t, "a")
 }
 
 // If the handler runs without the inbox middleware, its ack marks the message as processed.
 func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
-	b.take(t, parcels(3)...)
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelopes(3)...)
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 
 	for range 3 {
 		awaitDelivery(t, messages).Ack()
@@ -70,14 +70,14 @@ func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
 
 // A nack only delays the message. It never makes the message dead.
 func nackComesAgainAndNeverDies(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelope("a"))
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 
 	for range 20 {
 		awaitDelivery(t, messages).Nack()
 	}
 
-	b.done(t, awaitDelivery(t, messages))
+	b.handleAndAck(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
@@ -89,29 +89,29 @@ func nackComesAgainAndNeverDies(t *testing.T, b *storedBench) {
 // repeated with a longer lease.
 func rowsThatWaitAreRenewed(t *testing.T, b *storedBench) {
 	lease := 200 * time.Millisecond
-	for !holds(t, b, lease) {
+	for !leasesAreRenewed(t, b, lease) {
 		lease *= 4
 		require.Less(t, lease, 20*time.Second, "a lease was not renewed")
 	}
 }
 
-// holds reports whether a subscriber retains a running and a waiting message for several lease durations, while a
+// leasesAreRenewed reports whether a subscriber retains a running and a waiting message for several lease durations, while a
 // rival subscriber polls. It leaves the inbox empty.
-func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
-	b.take(t, parcel("first "+lease.String()), parcel("second "+lease.String()))
+func leasesAreRenewed(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
+	b.accept(t, inboxEnvelope("first "+lease.String()), inboxEnvelope("second "+lease.String()))
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Lease = lease
 	cfg.Poll = lease / 10 // on SQLite, constant claims would keep the write lock from the renewals
 	messages, unsubscribe := subscribe(t, b.StoredStore, cfg)
 	first := awaitDelivery(t, messages) // the second message waits for the only worker
 
-	_, err := b.handle(b.StoredStore, keyOf(t, first), func(context.Context) error { return errUndo })
+	_, err := b.handle(b.StoredStore, deliveredKey(t, first), func(context.Context) error { return errUndo })
 	if err != nil {
 		require.ErrorIs(t, err, errUndo)
 	}
 
-	rival := quick()
+	rival := fastPolling()
 	rival.Poll = cfg.Poll
 
 	others, stop := subscribe(t, b.second, rival)
@@ -126,7 +126,7 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 
 	left := 2
 	if held {
-		outcome, err := b.handle(b.StoredStore, keyOf(t, first), nil)
+		outcome, err := b.handle(b.StoredStore, deliveredKey(t, first), nil)
 		require.NoError(t, err)
 
 		held = outcome == inbox.Fresh
@@ -142,9 +142,10 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 
 	unsubscribe()
 
-	messages, unsubscribe = subscribe(t, b.StoredStore, quick()) // process the remaining messages under a long lease
+	// Process the remaining messages under a long lease.
+	messages, unsubscribe = subscribe(t, b.StoredStore, fastPolling())
 	for range left {
-		b.done(t, awaitDelivery(t, messages))
+		b.handleAndAck(t, awaitDelivery(t, messages))
 	}
 
 	unsubscribe()
@@ -159,14 +160,14 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 	var all []inboxstore.Envelope
 	for n := range perKey {
 		for _, key := range []string{"x", "y"} {
-			e := parcel(fmt.Sprint(key, n))
+			e := inboxEnvelope(fmt.Sprint(key, n))
 			e.OrderingKey = key
 			all = append(all, e)
 		}
 	}
-	b.take(t, all...)
+	b.accept(t, all...)
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Workers = 4
 	streams := make([]<-chan *message.Message, 2)
 	streams[0], _ = subscribe(t, b.StoredStore, cfg)
@@ -190,7 +191,7 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 			continue
 		}
 
-		b.requireHandled(t, inbox.Fresh, store, keyOf(t, msg))
+		b.requireHandled(t, inbox.Fresh, store, deliveredKey(t, msg))
 
 		next[msg.UUID[0]]++
 		msg.Ack()
@@ -203,13 +204,13 @@ func oldestDueFirst(t *testing.T, b *storedBench) {
 	now := time.Now()
 	var all []inboxstore.Envelope
 	for _, age := range []int{2, 5, 1, 4, 3} {
-		e := parcel(fmt.Sprint(age))
+		e := inboxEnvelope(fmt.Sprint(age))
 		e.DueAt = now.Add(-time.Duration(age) * time.Hour)
 		all = append(all, e)
 	}
-	b.take(t, all...)
+	b.accept(t, all...)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	for _, want := range []string{"5", "4", "3", "2", "1"} {
 		msg := awaitDelivery(t, messages)
 		require.Equal(t, want, msg.UUID)
@@ -219,12 +220,12 @@ func oldestDueFirst(t *testing.T, b *storedBench) {
 
 // A commit wakes the subscriber in the same process immediately, regardless of the poll interval.
 func commitWakesTheSubscriber(t *testing.T, b *storedBench) {
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Poll = time.Hour
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 
 	for i := range 3 {
-		b.take(t, parcel(fmt.Sprint(i)))
+		b.accept(t, inboxEnvelope(fmt.Sprint(i)))
 		awaitDelivery(t, messages).Ack()
 	}
 }
@@ -232,13 +233,13 @@ func commitWakesTheSubscriber(t *testing.T, b *storedBench) {
 // Close stops new deliveries, waits for running handlers, and immediately releases the other
 // claimed messages.
 func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
-	b.take(t, parcels(5)...)
-	cfg := quick()
+	b.accept(t, inboxEnvelopes(5)...)
+	cfg := fastPolling()
 	cfg.CloseTimeout = patience
 	messages, unsubscribe := subscribe(t, b.StoredStore, cfg)
 	msg := awaitDelivery(t, messages)
 
-	closed := ask(func() error {
+	closed := inBackground(func() error {
 		unsubscribe()
 		return nil
 	})
@@ -254,7 +255,7 @@ func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 
 	require.NoError(t, msg.Context().Err(), "its handler may go on")
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 	require.NoError(t, testutil.Receive(t, "Close to return", closed, patiently))
 
 	_, more := <-messages
@@ -264,11 +265,11 @@ func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 }
 
 func consumersHaveQueuesOfTheirOwn(t *testing.T, b *storedBench) {
-	other := parcel("other")
+	other := inboxEnvelope("other")
 	other.Consumer = "audit"
-	b.take(t, other, parcel("mine"))
+	b.accept(t, other, inboxEnvelope("mine"))
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	require.Equal(t, "mine", awaitDelivery(t, messages).UUID)
 
 	select {
@@ -283,15 +284,15 @@ func consumersHaveQueuesOfTheirOwn(t *testing.T, b *storedBench) {
 }
 
 func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
-	soon := parcel("soon")
+	soon := inboxEnvelope("soon")
 	soon.DueAt = time.Now().Add(300 * time.Millisecond)
-	late := parcel("late")
+	late := inboxEnvelope("late")
 	late.DueAt = time.Now().Add(time.Hour)
-	now := parcel("now")
+	now := inboxEnvelope("now")
 	now.OccurredAt = time.Now() // sets the due time, however long the insert takes
-	b.take(t, late, soon, now)
+	b.accept(t, late, soon, now)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	require.Equal(t, "now", msg.UUID)
 	msg.Ack()
@@ -311,7 +312,7 @@ func claimStopsAtAGapInAKey(t *testing.T, b *storedBench) {
 		Scope:      consumer,
 	})
 	b.requireClaimStopsAtAGap(t, queue, "inbox_stored", func(e outboxstore.Envelope) {
-		b.take(t, inboxstore.Envelope{Consumer: consumer, Envelope: e})
+		b.accept(t, inboxstore.Envelope{Consumer: consumer, Envelope: e})
 	})
 }
 
@@ -319,18 +320,18 @@ func claimStopsAtAGapInAKey(t *testing.T, b *storedBench) {
 // late. SQLite has no concurrent commits, so the test changes the due time instead.
 func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	for _, key := range []string{"blocked", "free"} {
-		e := parcel(key)
+		e := inboxEnvelope(key)
 		e.OrderingKey = key
 		e.OccurredAt = time.Now().Add(-time.Hour)
 		e.DueAt = time.Now().Add(never)
-		b.take(t, e)
+		b.accept(t, e)
 	}
 
-	retry := failed("retry")
+	retry := failedDelivery("retry")
 	retry.OrderingKey = "blocked"
 	b.postpone(t, t.Context(), retry, time.Millisecond)
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Workers = 3
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	running := awaitDelivery(t, messages)
@@ -340,13 +341,13 @@ func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	free := awaitDelivery(t, messages)
 	require.Equal(t, "free", free.UUID)
 
-	b.done(t, free)
+	b.handleAndAck(t, free)
 
 	stored, err := b.Stored(t.Context(), consumer)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, stored.Accepted, "the blocked message must not be claimed")
 
-	b.done(t, running)
-	b.done(t, awaitDelivery(t, messages))
+	b.handleAndAck(t, running)
+	b.handleAndAck(t, awaitDelivery(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 }

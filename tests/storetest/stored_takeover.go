@@ -17,10 +17,10 @@ import (
 // One TryBeginBatch call may contain a message twice, under an expired lease and under the current
 // one. Only the delivery with the current lease is handled.
 func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+	b.accept(t, inboxEnvelope("a"))
 	old, _, closeOld := receiveExpiring(t, b.StoredStore, minLease)
 
-	cfg := quick()
+	cfg := fastPolling()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	msg := awaitDelivery(t, messages) // arrives after the first lease has expired
@@ -28,7 +28,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	begin := func(end error, others ...inbox.Key) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			outcomes, err := b.TryBeginBatch(ctx,
-				append([]inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)}, others...))
+				append([]inbox.Key{deliveredKey(t, old), deliveredKey(t, msg), deliveredKey(t, old)}, others...))
 			require.NoError(t, err)
 			assert.NotEqual(t, inbox.Fresh, outcomes[0])
 			assert.Equal(t, inbox.Fresh, outcomes[1])
@@ -43,9 +43,9 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	old.Ack()
 	closeOld() // or it would compete for the next message
 
-	b.take(t, parcel("b"))
+	b.accept(t, inboxEnvelope("b"))
 	other := awaitDelivery(t, messages)
-	begin(nil, keyOf(t, other))
+	begin(nil, deliveredKey(t, other))
 	other.Ack()
 
 	msg.Ack()
@@ -55,23 +55,23 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 // A holder whose lease was taken over cannot commit or make the message dead. It gets InFlight before
 // the new holder has committed, and Duplicate afterward.
 func staleHolderCannotCommit(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+	b.accept(t, inboxEnvelope("a"))
 	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
 
-	second, _ := subscribe(t, b.second, quick())
+	second, _ := subscribe(t, b.second, fastPolling())
 	msg := awaitDelivery(t, second) // arrives after the first lease has expired
 
-	b.requireHandled(t, inbox.InFlight, b.StoredStore, keyOf(t, old))
+	b.requireHandled(t, inbox.InFlight, b.StoredStore, deliveredKey(t, old))
 
 	dead := inbox.Dead{Consumer: consumer, MessageID: "a", Error: "stale"}
 	require.ErrorIs(t, b.Bury(context.WithoutCancel(old.Context()), dead), inbox.ErrInFlight)
 	old.Nack()
 
-	b.requireHandled(t, inbox.Fresh, b.second, keyOf(t, msg))
+	b.requireHandled(t, inbox.Fresh, b.second, deliveredKey(t, msg))
 
 	msg.Ack()
 
-	b.requireHandled(t, inbox.Duplicate, b.StoredStore, keyOf(t, old))
+	b.requireHandled(t, inbox.Duplicate, b.StoredStore, deliveredKey(t, old))
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
@@ -79,8 +79,8 @@ func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 // Another process finishes an accepted message while its leased handler runs. The handler's output
 // must be discarded, because that process has already enqueued it.
 func staleLeasedHandlerSendsNothing(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	b.accept(t, inboxEnvelope("a"))
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	defer msg.Nack()
 

@@ -18,28 +18,28 @@ import (
 // block its ordering key.
 func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 	for _, id := range []string{"accepted", "behind"} {
-		e := parcel(id)
+		e := inboxEnvelope(id)
 		e.OrderingKey = "k"
-		b.take(t, e)
+		b.accept(t, e)
 	}
 
-	b.postpone(t, t.Context(), failed("retry"), never)
-	b.postpone(t, t.Context(), failed("redundant"), time.Microsecond)
+	b.postpone(t, t.Context(), failedDelivery("retry"), never)
+	b.postpone(t, t.Context(), failedDelivery("redundant"), time.Microsecond)
 	_, err := b.handle(b.StoredStore, plainKey("redundant"), nil)
 	require.NoError(t, err)
 
 	table := b.work.Dialect().Rewrite("inbox_stored")
 	b.do(t, "UPDATE "+table+" SET metadata = 'no JSON' WHERE message_id <> 'behind'")
 
-	operator := b.StoredStore.(waitingLister)
+	operator := b.StoredStore.(retryQueueOperator)
 	_, err = operator.RetryAllNow(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(t, err)
 
-	messages, _ := subscribe(t, b.StoredStore, quick())
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 	msg := awaitDelivery(t, messages)
 	require.Equal(t, "behind", msg.UUID)
 
-	b.done(t, msg)
+	b.handleAndAck(t, msg)
 	b.requireStored(t, inboxstore.Stored{Dead: 2})
 
 	// The dead messages keep their metadata, and the redundant retry is deleted.
@@ -75,7 +75,7 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		msg = awaitDelivery(t, messages)
 		require.Equal(t, message.Metadata{"a": "b"}, msg.Metadata)
-		b.done(t, msg)
+		b.handleAndAck(t, msg)
 	}
 
 	b.requireStored(t, inboxstore.Stored{})

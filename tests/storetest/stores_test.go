@@ -46,7 +46,8 @@ type database struct {
 	parts    bool // the tables are partitioned
 	pooler   bool // connect through PgBouncer
 	stores   bool // skip the unit-of-work suite, because only the stores' statements matter
-	// run the suites only with WATERMILL_INBOX_FULL; other configurations or the tests over modes cover it.
+
+	// rare runs the suites only with WATERMILL_INBOX_FULL. Other configurations or the tests over modes cover it.
 	rare bool
 }
 

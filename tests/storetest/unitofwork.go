@@ -25,7 +25,7 @@ func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 		omit bool // the subtest does not apply to this store
 	}{
 		{name: "A3_CommitsWhatReturnedNil", run: commits},
-		{name: "A3_NothingIsVisibleBeforeTheCommit", run: invisible, omit: singleWriter},
+		{name: "A3_NothingIsVisibleBeforeTheCommit", run: uncommittedWritesAreInvisible, omit: singleWriter},
 		{name: "A5_RollsBackOnError", run: rollsBackOnError},
 		{name: "A5_RollsBackOnPanicWhichGoesOn", run: rollsBackOnPanic},
 		{name: "A5_RollsBackOnGoexit", run: rollsBackOnGoexit},
@@ -33,7 +33,7 @@ func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 		{name: "A5_FailedStatementThatIsLetPass", run: failureLetPass, omit: !h.Features.SQL},
 		{name: "A5_ContextThatEndsAtAnyMoment", run: contextAtAnyMoment},
 		{name: "A5_ContextThatEndsDuringAStatement", run: contextDuringStatement, omit: !h.Features.LockTimeout},
-		{name: "A16_NestedIsASavepoint", run: nested},
+		{name: "A16_NestedIsASavepoint", run: nestedDoUsesASavepoint},
 		{name: "A16_NestedFailureOfSQLIsUndone", run: nestedStatementFails, omit: !h.Features.SQL},
 		{name: "A16_SavepointThatCannotBeRestored", run: lostSavepoint, omit: !h.Features.SQL},
 		{name: "A16_JoinNeverCommits", run: joinNeverCommits, omit: !h.Features.SQL},
@@ -41,12 +41,12 @@ func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 		{name: "A16_JoinedTransactionThatCannotBeRestored", run: lostJoin, omit: !h.Features.SQL},
 		{name: "A16_JoinRefusesForeignTypes", run: joinRefuses},
 		{name: "A9_FunctionEndsTheTransaction", run: functionEnds},
-		{name: "A9_OutcomeIsAskedWithoutATransaction", run: askedOutside},
+		{name: "A9_OutcomeIsAskedWithoutATransaction", run: confirmRunsOutsideTransactions},
 		{name: "C9_AfterCommitRunsAfterTheCommit", run: afterCommit},
 		{name: "C9_AfterCommitNotAfterARollback", run: afterRollback},
 		{name: "C9_AfterCommitFollowsItsSavepoint", run: afterSavepoint},
-		{name: "C9_AfterCommitWithoutATransactionOfOurs", run: afterNothing},
-		{name: "D4_NothingIsOpenAfterManyAtOnce", run: manyUnits},
+		{name: "C9_AfterCommitWithoutATransactionOfOurs", run: afterCommitNeedsOwnTransaction},
+		{name: "D4_NothingIsOpenAfterManyAtOnce", run: concurrentUnitsLeakNothing},
 	}
 
 	for _, test := range tests {
@@ -60,8 +60,8 @@ func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 	})
 }
 
-// leave returns a function that records one effect and then returns err.
-func (b *bench) leave(name string, err error) func(context.Context) error {
+// writeEffect returns a function that records one effect and then returns err.
+func (b *bench) writeEffect(name string, err error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if err := b.effect(ctx, name); err != nil {
 			return err

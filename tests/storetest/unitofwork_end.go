@@ -17,15 +17,15 @@ import (
 )
 
 func commits(t *testing.T, b *bench) {
-	require.NoError(t, b.work.Do(t.Context(), b.leave("one", nil)))
-	require.NoError(t, b.work.Do(t.Context(), b.leave("two", nil)))
+	require.NoError(t, b.work.Do(t.Context(), b.writeEffect("one", nil)))
+	require.NoError(t, b.work.Do(t.Context(), b.writeEffect("two", nil)))
 	b.requireEffects(t, "one", "two")
 
 	_, err := b.work.Conn(t.Context())
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 }
 
-func invisible(t *testing.T, b *bench) {
+func uncommittedWritesAreInvisible(t *testing.T, b *bench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, b.effect(ctx, "m"))
 		b.requireEffects(t)
@@ -36,7 +36,8 @@ func invisible(t *testing.T, b *bench) {
 }
 
 func rollsBackOnError(t *testing.T, b *bench) {
-	require.Equal(t, errPlanned, b.work.Do(t.Context(), b.leave("m", errPlanned)), "the error is the function's own")
+	require.Equal(t, errPlanned, b.work.Do(t.Context(), b.writeEffect("m", errPlanned)),
+		"the error is the function's own")
 	b.requireEffects(t)
 }
 
@@ -290,7 +291,7 @@ func confirmCommitted(context.Context) (bool, error)  { return true, nil }
 func confirmRolledBack(context.Context) (bool, error) { return false, nil }
 
 // The Confirm callback runs outside any transaction, with a context that is not canceled.
-func askedOutside(t *testing.T, b *bench) {
+func confirmRunsOutsideTransactions(t *testing.T, b *bench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := false
 
@@ -305,7 +306,7 @@ func askedOutside(t *testing.T, b *bench) {
 			require.NoError(t, ctx.Err())
 			_, err := b.work.Conn(ctx)
 			require.ErrorIs(t, err, uow.ErrNoTransaction)
-			return false, b.work.Do(ctx, b.leave("asked", nil))
+			return false, b.work.Do(ctx, b.writeEffect("asked", nil))
 		})
 	})
 
@@ -316,7 +317,7 @@ func askedOutside(t *testing.T, b *bench) {
 	require.ErrorIs(t, uow.Confirm(t.Context(), confirmCommitted), uow.ErrNoTransaction)
 }
 
-func manyUnits(t *testing.T, b *bench) {
+func concurrentUnitsLeakNothing(t *testing.T, b *bench) {
 	const units = 40
 	var all sync.WaitGroup
 	for i := range units {

@@ -100,7 +100,7 @@ func afterSavepoint(t *testing.T, b *bench) {
 	}, ended)
 }
 
-func afterNothing(t *testing.T, b *bench) {
+func afterCommitNeedsOwnTransaction(t *testing.T, b *bench) {
 	never := func() { t.Error("the hook ran without a transaction of this unit of work") }
 	require.ErrorIs(t, uow.AfterCommit(t.Context(), never), uow.ErrNoTransaction)
 
@@ -113,7 +113,7 @@ func afterNothing(t *testing.T, b *bench) {
 		return
 	}
 
-	require.NoError(t, b.joined(t, nil, func(_ context.Context, join joinFunc) {
+	require.NoError(t, b.asOwner(t, nil, func(_ context.Context, join joinFunc) {
 		require.NoError(t, join(func(ctx context.Context) error {
 			require.ErrorIs(t, uow.AfterCommit(ctx, never), uow.ErrJoined)
 			return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // A nested Do uses a savepoint, as when one service calls another and both use the unit of work.
-func nested(t *testing.T, b *bench) {
+func nestedDoUsesASavepoint(t *testing.T, b *bench) {
 	for _, test := range []struct {
 		name        string
 		inner       func(t *testing.T, ctx context.Context) error // runs between the effects "before" and "after"
@@ -19,20 +19,24 @@ func nested(t *testing.T, b *bench) {
 		wantEffects []string
 	}{
 		{
-			name:        "inner ok",
-			inner:       func(_ *testing.T, ctx context.Context) error { return b.work.Do(ctx, b.leave("inner", nil)) },
+			name: "inner ok",
+			inner: func(_ *testing.T, ctx context.Context) error {
+				return b.work.Do(ctx, b.writeEffect("inner", nil))
+			},
 			wantEffects: []string{"before", "inner", "after"},
 		},
 		{
-			name:       "inner ok, outer fails",
-			inner:      func(_ *testing.T, ctx context.Context) error { return b.work.Do(ctx, b.leave("inner", nil)) },
+			name: "inner ok, outer fails",
+			inner: func(_ *testing.T, ctx context.Context) error {
+				return b.work.Do(ctx, b.writeEffect("inner", nil))
+			},
 			outerError: errPlanned,
 			wantError:  errPlanned,
 		},
 		{
 			name: "inner error swallowed",
 			inner: func(t *testing.T, ctx context.Context) error {
-				require.Equal(t, errPlanned, b.work.Do(ctx, b.leave("inner", errPlanned)))
+				require.Equal(t, errPlanned, b.work.Do(ctx, b.writeEffect("inner", errPlanned)))
 				return nil
 			},
 			wantEffects: []string{"before", "after"},
@@ -40,7 +44,7 @@ func nested(t *testing.T, b *bench) {
 		{
 			name: "inner error returned",
 			inner: func(_ *testing.T, ctx context.Context) error {
-				return b.work.Do(ctx, b.leave("inner", errPlanned))
+				return b.work.Do(ctx, b.writeEffect("inner", errPlanned))
 			},
 			wantError: errPlanned,
 		},
@@ -75,8 +79,8 @@ func nested(t *testing.T, b *bench) {
 			name: "innermost undone",
 			inner: func(t *testing.T, ctx context.Context) error {
 				return b.work.Do(ctx, func(ctx context.Context) error {
-					require.Error(t, b.work.Do(ctx, b.leave("innermost", errPlanned)))
-					require.NoError(t, b.work.Do(ctx, b.leave("sibling", nil)))
+					require.Error(t, b.work.Do(ctx, b.writeEffect("innermost", errPlanned)))
+					require.NoError(t, b.work.Do(ctx, b.writeEffect("sibling", nil)))
 					return b.effect(ctx, "inner")
 				})
 			},
@@ -86,7 +90,7 @@ func nested(t *testing.T, b *bench) {
 			name: "innermost kept, inner undone",
 			inner: func(t *testing.T, ctx context.Context) error {
 				require.Error(t, b.work.Do(ctx, func(ctx context.Context) error {
-					require.NoError(t, b.work.Do(ctx, b.leave("innermost", nil)))
+					require.NoError(t, b.work.Do(ctx, b.writeEffect("innermost", nil)))
 					return errPlanned
 				}))
 				return nil
@@ -125,9 +129,11 @@ func nestedStatementFails(t *testing.T, b *bench) {
 	b.requireEffects(t, "before", "after")
 }
 
-// mark creates an application savepoint. loseSavepoint releases it, which also releases every later
+// createSavepoint creates an application savepoint. loseSavepoint releases it, which also releases every later
 // savepoint, so that a rollback to those fails.
-func (b *bench) mark(ctx context.Context) error { return b.exec(ctx, `SAVEPOINT application`) }
+func (b *bench) createSavepoint(ctx context.Context) error {
+	return b.exec(ctx, `SAVEPOINT application`)
+}
 
 func (b *bench) loseSavepoint(ctx context.Context) error {
 	return b.exec(ctx, `RELEASE SAVEPOINT application`)
@@ -136,7 +142,7 @@ func (b *bench) loseSavepoint(ctx context.Context) error {
 func lostSavepoint(t *testing.T, b *bench) {
 	err := b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, b.effect(ctx, "before"))
-		require.NoError(t, b.mark(ctx))
+		require.NoError(t, b.createSavepoint(ctx))
 
 		inner := b.work.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "inner"))
@@ -156,9 +162,9 @@ func lostSavepoint(t *testing.T, b *bench) {
 // A joinFunc runs a function in the owner's transaction through [uow.UnitOfWork.Join].
 type joinFunc func(func(context.Context) error) error
 
-// joined starts a transaction as its owner and calls fn with a function that joins it. The owner
+// asOwner starts a transaction as its owner and calls fn with a function that joins it. The owner
 // then commits if result is nil, and rolls back otherwise.
-func (b *bench) joined(t *testing.T, result error, fn func(ctx context.Context, join joinFunc)) error {
+func (b *bench) asOwner(t *testing.T, result error, fn func(ctx context.Context, join joinFunc)) error {
 	return b.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
@@ -171,24 +177,24 @@ func (b *bench) joined(t *testing.T, result error, fn func(ctx context.Context, 
 
 func joinNeverCommits(t *testing.T, b *bench) {
 	work := func(ctx context.Context, join joinFunc) {
-		require.NoError(t, join(b.leave("joined", nil)))
+		require.NoError(t, join(b.writeEffect("joined", nil)))
 		if !b.SingleConnection && !b.SingleWriter {
 			b.requireEffects(t)
 		}
 		require.NoError(t, b.effect(ctx, "owner"), "the transaction is still the owner's")
 	}
 
-	require.ErrorIs(t, b.joined(t, errPlanned, work), errPlanned)
+	require.ErrorIs(t, b.asOwner(t, errPlanned, work), errPlanned)
 	b.requireEffects(t)
 
-	require.NoError(t, b.joined(t, nil, work))
+	require.NoError(t, b.asOwner(t, nil, work))
 	b.requireEffects(t, "owner", "joined")
 }
 
 func joinUndoesItsOwn(t *testing.T, b *bench) {
-	require.NoError(t, b.joined(t, nil, func(ctx context.Context, join joinFunc) {
+	require.NoError(t, b.asOwner(t, nil, func(ctx context.Context, join joinFunc) {
 		require.NoError(t, b.effect(ctx, "owner"))
-		require.Equal(t, errPlanned, join(b.leave("failed", errPlanned)))
+		require.Equal(t, errPlanned, join(b.writeEffect("failed", errPlanned)))
 
 		require.Panics(t, func() {
 			_ = join(func(ctx context.Context) error {
@@ -198,7 +204,8 @@ func joinUndoesItsOwn(t *testing.T, b *bench) {
 		})
 
 		require.NoError(t, join(func(ctx context.Context) error {
-			require.Error(t, b.work.Do(ctx, b.leave("nested", errPlanned)), "a Do in a joined transaction is in it")
+			require.Error(t, b.work.Do(ctx, b.writeEffect("nested", errPlanned)),
+				"a Do in a joined transaction is in it")
 			return b.effect(ctx, "joined")
 		}))
 	}))
@@ -209,9 +216,9 @@ func joinUndoesItsOwn(t *testing.T, b *bench) {
 // If the joined work cannot be rolled back to its savepoint, the whole transaction must be rolled
 // back. Otherwise the owner could ignore the error and commit that work.
 func lostJoin(t *testing.T, b *bench) {
-	err := b.joined(t, nil, func(ctx context.Context, join joinFunc) {
+	err := b.asOwner(t, nil, func(ctx context.Context, join joinFunc) {
 		require.NoError(t, b.effect(ctx, "owner"))
-		require.NoError(t, b.mark(ctx))
+		require.NoError(t, b.createSavepoint(ctx))
 
 		require.ErrorIs(t, join(func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "joined"))
@@ -250,7 +257,7 @@ func twoDatabases(t *testing.T, a, b *bench) {
 
 		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "b"))
-			require.ErrorIs(t, a.work.Do(ctx, a.leave("a nested, undone", errPlanned)), errPlanned)
+			require.ErrorIs(t, a.work.Do(ctx, a.writeEffect("a nested, undone", errPlanned)), errPlanned)
 			require.NoError(t, a.work.Do(ctx, func(ctx context.Context) error {
 				_, err := b.work.Conn(ctx)
 				return err // a nested Do on one database does not hide the other's transaction
