@@ -95,8 +95,8 @@ func rowsThatWaitAreRenewed(t *testing.T, b *storedBench) {
 	}
 }
 
-// leasesAreRenewed reports whether a subscriber retains a running and a waiting message for several lease durations, while a
-// rival subscriber polls. It leaves the inbox empty.
+// leasesAreRenewed reports whether a subscriber retains a running and a waiting message for several lease
+// durations, while a rival subscriber polls. It leaves the inbox empty.
 func leasesAreRenewed(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	b.accept(t, inboxEnvelope("first "+lease.String()), inboxEnvelope("second "+lease.String()))
 
