@@ -21,10 +21,8 @@ jobs:
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
       # .ci/run tests most of the library's packages with their oldest dependencies, and does not shuffle cached packages.
-      - run: make test test-release
+      - run: make test test-release UNCACHED=1
         if: ${{ github.event_name != 'pull_request' }}
-        env:
-          GOFLAGS: -shuffle=on
       - run: make vuln
         if: ${{ !cancelled() }}
 
