@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -33,20 +34,19 @@ func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 		return nil, nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.accept(t, "billing", "accepted")
-	require.Equal(t, "accepted billing orders charged", receive(t, got))
+	require.Equal(t, "accepted billing orders charged", testutil.Receive(t, "a handled message", got))
 
 	b.publish(t, "orders", "accepted") // a duplicate from the broker
 	b.publish(t, "orders", "delivered")
-	require.Equal(t, "delivered billing orders charged", receive(t, got))
+	require.Equal(t, "delivered billing orders charged", testutil.Receive(t, "a handled message", got))
 
 	b.accept(t, "billing", "delivered") // an accepted duplicate of the broker's message
 	b.accept(t, "billing", "last")
-	require.Equal(t, "last billing orders charged", receive(t, got))
+	require.Equal(t, "last billing orders charged", testutil.Receive(t, "a handled message", got))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Empty(t, got)
 
 	stored, err := b.inbox.Stored(t.Context(), "billing")
@@ -67,12 +67,11 @@ func TestB4_AcceptedMessageOfAFailedHandlerComesAgain(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.accept(t, "billing", "a")
-	require.Equal(t, "a", receive(t, handled))
+	require.Equal(t, "a", testutil.Receive(t, "a handled message", handled))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Equal(t, int32(3), tries.Load())
 }
 
@@ -81,14 +80,13 @@ func TestA13_DeliveryOfAcceptedMessagesCanBeOff(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.EnableAccepted = router.Off })
 	got := make(chan string, 1)
 	b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error { got <- msg.UUID; return nil })
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.accept(t, "billing", "accepted")
 
 	b.publish(t, "orders", "delivered")
-	require.Equal(t, "delivered", receive(t, got))
+	require.Equal(t, "delivered", testutil.Receive(t, "a handled message", got))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	stored, err := b.inbox.Stored(t.Context(), "billing")
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
@@ -112,21 +110,18 @@ func TestA4_B6_AcceptedMessageFromTheDeadLetterTopic(t *testing.T) {
 				return nil
 			})
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			b.accept(t, "billing", "a")
-			letter := receive(t, letters)
+			letter := testutil.Receive(t, "the dead letter", letters)
 			letter.Ack()
 
-			require.Eventually(t, func() bool {
-				stored, err := b.inbox.Stored(t.Context(), "billing")
-				require.NoError(t, err)
-				return stored == inboxstore.Stored{Dead: 1}
-			}, wait, time.Millisecond)
+			testutil.EventuallyEqual(t, "the accepted message to be dead", inboxstore.Stored{Dead: 1}, func() inboxstore.Stored {
+				return b.storedCounts(t, "billing")
+			})
 
 			require.NoError(t, b.broker.Publish("orders", message.NewMessage(letter.UUID, []byte("fixed"))))
-			require.Equal(t, "a", receive(t, handled))
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			require.Equal(t, "a", testutil.Receive(t, "a handled message", handled))
+			stop()
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -39,10 +40,8 @@ func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("could", "in", knownFlight{b.subscriber(), 16}, nothing)
 	b.AddConsumerHandler("one by one", "in", knownFlight{b.subscriber(), 1}, nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 	require.Equal(t, 1, b.log.Count("debug", "Messages could share transactions", "consumers=could"), b.log)
 	require.False(t, b.log.Has("debug", "could share", "one by one"), b.log)
 	require.False(t, b.log.Has("info", "could share"), b.log)
@@ -71,9 +70,8 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	b.AddBatchHandler("large batches", "in", amqp, router.BatchConfig{MaxMessages: 1000}, batch)
 	b.AddBatchHandler("enough batches", "in", knownFlight{b.subscriber(), 20}, router.BatchConfig{MaxMessages: 10}, batch)
 	b.Router.Router.AddNoPublisherHandler("embedded", "in", router.Configure(amqp, router.SubscriberConfig{Batch: 2}), nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 
 	for consumer, parts := range map[string][]string{
 		"amqp":          {"in_flight=1", "setting=SubscriberConfig.Batch", "messages=100", "router.Parallel(subscriber, 400)"},
@@ -107,7 +105,7 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 			c.Publisher = nil
 		})
 
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		var atOnce func(ctx context.Context, n int) error
 		atOnce = func(ctx context.Context, n int) error {
 			return work.Do(uow.Detach(ctx), func(ctx context.Context) error {
@@ -125,8 +123,7 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		require.Equal(t, 1, b.log.Count("info", "WARNING: the database's pool closes connections that the next transactions need", "remedy=call SetMaxIdleConns(16)", "transactions began"), b.log)
 	})
 }
@@ -135,9 +132,8 @@ func TestStartSaysThatBatchNeedsTheInbox(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("off", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 10, EnableInbox: router.Off}), nothing)
 	b.AddConsumerHandler("kept", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 10}), nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 	require.Equal(t, 1, b.log.Count("info", "WARNING: Batch does nothing without the inbox", "consumer=off"), b.log)
 	require.False(t, b.log.Has("info", "Batch does nothing", "consumer=kept"), b.log)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -32,11 +33,7 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 			return errPlanned
 		})
 
-		stopped := b.start(t, t.Context())
-		return func() {
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
-		}
+		return testutil.Run(t, b)
 	}
 
 	next := func(maxAttempts int) *bench {
@@ -59,7 +56,7 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	msg := message.NewMessage("m", []byte("{}"))
 	stop := launch(next(5), fake.Subscriber(in))
 	in <- msg
-	receive(t, msg.Nacked())
+	testutil.Receive(t, "the nack", msg.Nacked())
 
 	stop()
 	require.EqualValues(t, 1, tries.Load())
@@ -67,7 +64,7 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	// GoChannel redelivers a nacked message automatically.
 	stop = launch(first, first.subscriber())
 	first.publish(t, "in", "m")
-	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond)
+	first.awaitOneDead(t, inboxstore.DeadFilter{})
 
 	stop()
 	require.EqualValues(t, 5, tries.Load())
@@ -80,8 +77,10 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	changed, err := first.inbox.ReplayDead(t.Context(), dead()[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
-	require.Eventually(t, func() bool { return tries.Load() == 6 }, wait, time.Millisecond)
-	require.Eventually(t, func() bool { return second.log.Count("error") == 0 && len(dead()) == 0 }, wait, time.Millisecond)
+	testutil.EventuallyEqual(t, "the run of the replayed message", 6, tries.Load)
+	testutil.Eventually(t, "no dead message and no logged error", func() bool {
+		return second.log.Count("error") == 0 && len(dead()) == 0
+	}, testutil.Showing(second.log.String))
 
 	second.publish(t, "in", "m")
 	stop()
@@ -109,17 +108,11 @@ func requireDeadAtOnce(t *testing.T, failure error) {
 		return failure
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
+	b.awaitOneDead(t, inboxstore.DeadFilter{Consumer: "h"})
 
-	require.Eventually(t, func() bool {
-		rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
-		require.NoError(t, err)
-		return len(rows) == 1
-	}, wait, time.Millisecond)
-
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.EqualValues(t, 1, tries.Load())
 }
 
@@ -131,20 +124,12 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 	})
 
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
+	dead := b.awaitOneDead(t, inboxstore.DeadFilter{Consumer: "h"})
 
-	var rows []inboxstore.DeadRow
-	require.Eventually(t, func() (found bool) {
-		var err error
-		rows, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
-		require.NoError(t, err)
-		return len(rows) == 1
-	}, wait, time.Millisecond)
-
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
-	require.Equal(t, 5, rows[0].Attempts)
+	stop()
+	require.Equal(t, 5, dead.Attempts)
 }
 
 // B6: each failed delivery logs one error, regardless of immediate retries, so that the log can be used to count failures.
@@ -154,13 +139,12 @@ func TestB6_OneErrorLineADelivery(t *testing.T) {
 			c.Retry = router.Retry{Tries: tries, MaxAttempts: 2, Interval: time.Microsecond}
 		})
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 
 		b.publish(t, "in", "m")
-		require.Eventually(t, func() bool { return b.log.Has("error", "is kept as a dead inbox row") }, wait, time.Millisecond)
+		b.awaitLog(t, "error", "is kept as a dead inbox row")
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		line := []string{"failed; its work is rolled back", errPlanned.Error(), "consumer=h", "topic=in", "message_uuid=m"}
 		require.Equal(t, 2, b.log.Count("error", line...), b.log)
 		require.Equal(t, runs, b.log.Count("debug", line...), b.log)
@@ -177,18 +161,10 @@ func TestB6_ClassifierThatPanics(t *testing.T) {
 	})
 
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
 
-	var rows []inboxstore.DeadRow
-	require.Eventually(t, func() (died bool) {
-		var err error
-		rows, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		return len(rows) == 1
-	}, wait, time.Millisecond)
-
-	require.Equal(t, 2, rows[0].Attempts)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
+	require.Equal(t, 2, dead.Attempts)
+	stop()
 }

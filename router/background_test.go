@@ -43,7 +43,7 @@ func purgeRunsInChunks(t *testing.T) {
 		c.Retention = router.Retention{Every: time.Minute, Chunk: 10}
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
 	for _, run := range [][]int64{{10, 10, 3}, {0}} {
 		for i, want := range run {
@@ -60,8 +60,7 @@ func purgeRunsInChunks(t *testing.T) {
 		}
 	}()
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	close(purged)
 
 	off := newBench(t, func(c *router.Config) {
@@ -71,10 +70,9 @@ func purgeRunsInChunks(t *testing.T) {
 		c.Retention = router.Retention{Every: time.Millisecond}
 	})
 
-	stopped = off.start(t, t.Context())
+	stop = testutil.Run(t, off)
 	time.Sleep(time.Second)
-	require.NoError(t, off.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // C10: a panic in the publisher stops the router and propagates to the caller of Run.
@@ -92,7 +90,7 @@ func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 		return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "1", nil))
 	}))
-	require.Contains(t, receive(t, panicked), "publisher")
+	require.Contains(t, testutil.Receive(t, "the panic of Run", panicked), "publisher")
 }
 
 // A10, C9: returned messages go through the outbox to the forwarder's publisher.
@@ -106,11 +104,10 @@ func TestA10_C9_ReturnedMessagesAreForwarded(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
-	require.Equal(t, "1", receive(t, got))
+	require.Equal(t, "1", testutil.Receive(t, "a handled message", got))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.True(t, b.handled(t, "first", "1"))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -36,7 +37,7 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	var sent []*message.Message
 	for _, id := range []string{"e", "d", "c", "d", "a"} {
 		msg := message.NewMessage(id, []byte("{}"))
@@ -45,18 +46,17 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 	}
 
 	for _, msg := range sent {
-		receive(t, msg.Acked())
+		testutil.Receive(t, "the ack", msg.Acked())
 	}
 
-	require.Equal(t, []string{"e", "d", "c", "a"}, receive(t, calls))
+	require.Equal(t, []string{"e", "d", "c", "a"}, testutil.Receive(t, "the batch", calls))
 	got := map[string]bool{}
 	for range 4 {
-		got[receive(t, forwarded)] = true
+		got[testutil.Receive(t, "a forwarded message", forwarded)] = true
 	}
 
 	require.Equal(t, map[string]bool{"re e": true, "re d": true, "re c": true, "re a": true}, got)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.True(t, b.handled(t, "billing", "a"))
 }
 
@@ -85,18 +85,16 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 		}
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	poison := message.NewMessage("poison", []byte("{}"))
 	good := message.NewMessage("good", []byte("{}"))
 	in <- poison
 	in <- good
-	receive(t, entered)
-	receive(t, entered)
-	require.NoError(t, b.Close())
-	receive(t, poison.Nacked())
-	receive(t, good.Acked())
-
-	require.NoError(t, stopped())
+	testutil.Receive(t, "a message in the middleware", entered)
+	testutil.Receive(t, "a message in the middleware", entered)
+	stop()
+	testutil.Receive(t, "the poison message's nack", poison.Nacked())
+	testutil.Receive(t, "the good message's ack", good.Acked())
 	require.False(t, b.handled(t, "batch", "poison"))
 	require.True(t, b.handled(t, "batch", "good"))
 }
@@ -143,11 +141,10 @@ func TestSubscriberAroundOneForBatches(t *testing.T) {
 	sub := around{&rabbitmq.Subscriber{}, make(chan *message.Message), subscribed}
 	b.AddBatchHandler("batch", "in", sub, router.BatchConfig{}, func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil })
 	b.AddConsumerHandler("sharing", "in", router.Configure(sub, router.SubscriberConfig{Batch: 2}), nothing)
-	stopped := b.start(t, t.Context())
-	receive(t, subscribed)
-	receive(t, subscribed)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	testutil.Receive(t, "a call of Subscribe", subscribed)
+	testutil.Receive(t, "a call of Subscribe", subscribed)
+	stop()
 }
 
 // A14: a batch handler that is added to a running router subscribes before it is rejected. Its invalid batch size
@@ -155,14 +152,13 @@ func TestSubscriberAroundOneForBatches(t *testing.T) {
 func TestA14_FaultyBatchHandlerAddedWhileRunning(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.AddBatchHandler("faulty", "in", sizing{b.subscriber()}, router.BatchConfig{MaxMessages: -1}, func(context.Context, []*message.Message) ([]*message.Message, error) {
 		return nil, nil
 	})
 	require.ErrorContains(t, b.RunHandlers(t.Context()), "MaxMessages must be between 1 and 1000, got -1")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // The inbox is off by default for GoChannel, so a batch handler receives duplicates.
@@ -176,16 +172,15 @@ func TestA13_BatchHandlerWithoutAnInbox(t *testing.T) {
 		return nil, nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	for range 3 {
 		b.publish(t, "in", "same")
 	}
 
 	for range 3 {
-		require.Equal(t, "same", receive(t, ids))
+		require.Equal(t, "same", testutil.Receive(t, "a message of a batch", ids))
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.False(t, b.handled(t, "batch", "same"), "there is no row")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -33,12 +34,10 @@ func TestA19_A20_CloseDuringAPauseDeadLettersNothing(t *testing.T) {
 
 		ran := make(chan bool, 1)
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { ran <- true; return errPlanned })
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "in", "1")
-		receive(t, ran)
-		require.NoError(t, b.Close())
-
-		require.NoError(t, stopped())
+		testutil.Receive(t, "the handler's run", ran)
+		stop()
 		require.Empty(t, dead)
 		require.True(t, b.log.Has("error", "Handler is interrupted at the close timeout", "message_uuid=1", "consumer=h"))
 	})
@@ -60,17 +59,15 @@ func TestA12_HandlerAddedWhileRunning(t *testing.T) {
 	poison := make(fake.Sink, 1)
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	queue, err := wm.PoisonQueue(poison, "poison")
 	require.NoError(t, err)
 
 	b.AddConsumerHandler("late", "in", b.subscriber(), func(*message.Message) error { return errPlanned }).AddMiddleware(queue)
 	require.NoError(t, b.RunHandlers(t.Context()))
 	b.publish(t, "in", "1")
-	receive(t, poison)
-	require.NoError(t, b.Close())
-
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the message on the poison topic", poison)
+	stop()
 	require.False(t, b.handled(t, "late", "1"), "a replay from the poison topic must run")
 }
 
@@ -78,35 +75,33 @@ func TestA12_HandlerAddedWhileRunning(t *testing.T) {
 func TestA14_FaultyHandlerAddedWhileRunning(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	second := b.AddConsumerHandler("second", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "first"}), nothing)
 	require.ErrorContains(t, b.RunHandlers(t.Context()), `the consumer name "first" of topic "in" is already used`)
 
-	receive(t, second.Stopped())
+	testutil.Receive(t, "the handler to stop", second.Stopped())
 	handled := make(chan bool, 1)
 	b.AddConsumerHandler("second", "in", b.subscriber(), func(*message.Message) error { handled <- true; return nil })
 	require.NoError(t, b.RunHandlers(t.Context()))
 	b.publish(t, "in", "1")
-	receive(t, handled)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	testutil.Receive(t, "a handled message", handled)
+	stop()
 }
 
 // D5: the name of a stopped handler can be reused.
 func TestD5_StoppedHandlerIsAddedAnew(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
 	for range 20 {
 		h := b.AddConsumerHandler("again", "in", b.subscriber(), nothing)
 		require.NoError(t, b.RunHandlers(t.Context()))
 		h.Stop()
-		receive(t, h.Stopped())
+		testutil.Receive(t, "the handler to stop", h.Stopped())
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // D5: a subscription that ends unexpectedly while others continue is logged as an error.
@@ -117,11 +112,10 @@ func TestD5_SubscriptionThatEndsByItself(t *testing.T) {
 	close(ended)
 	b.AddConsumerHandler("second", "in", fake.Wrap(b.subscriber(), ended.Subscribe), nothing)
 
-	stopped := b.start(t, t.Context())
-	require.Eventually(t, func() bool { return b.log.Has("error", "Subscription has ended by itself", "consumer=second") }, wait, time.Millisecond)
+	stop := testutil.Run(t, b)
+	b.awaitLog(t, "error", "Subscription has ended by itself", "consumer=second")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Equal(t, 1, b.log.Count("error"), b.log)
 }
 
@@ -137,7 +131,7 @@ func (c closes) Close() error { c.closed <- true; return nil }
 func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
 	closed := make(chan bool, 2)
 	held := func() weak.Pointer[[1000]byte] {
@@ -145,14 +139,13 @@ func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 		h := b.AddConsumerHandler("tenant", "in", closes{b.subscriber(), closed}, func(*message.Message) error { tenant[0]++; return nil })
 		require.NoError(t, b.RunHandlers(t.Context()))
 		h.Stop()
-		receive(t, h.Stopped())
+		testutil.Receive(t, "the handler to stop", h.Stopped())
 		return weak.Make(&tenant)
 	}()
 
-	require.Eventually(t, func() bool { runtime.GC(); return held.Value() == nil }, wait, time.Millisecond)
+	testutil.Eventually(t, "the garbage collection of the handler", func() bool { runtime.GC(); return held.Value() == nil })
 	require.Empty(t, closed, "the next handler of that name may use it")
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Len(t, closed, 1)
 }
 
@@ -160,7 +153,7 @@ func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	var retained context.Context
 
 	subscriber := fake.BeforeSubscribe(b.subscriber(), func(ctx context.Context) { retained = ctx })
@@ -170,16 +163,15 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 		h := b.AddConsumerHandler("tenant", "in", subscriber, func(*message.Message) error { tenant[0]++; handled <- true; return nil })
 		require.NoError(t, b.RunHandlers(t.Context()))
 		b.publish(t, "in", "1")
-		receive(t, handled)
+		testutil.Receive(t, "a handled message", handled)
 		h.Stop()
-		receive(t, h.Stopped())
+		testutil.Receive(t, "the handler to stop", h.Stopped())
 		return weak.Make(&tenant)
 	}()
 
-	require.Eventually(t, func() bool { runtime.GC(); return held.Value() == nil }, wait, time.Millisecond)
+	testutil.Eventually(t, "the garbage collection of the handler", func() bool { runtime.GC(); return held.Value() == nil })
 	require.Error(t, retained.Err())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A20: CloseTimeout limits shutdown even if a subscriber never closes its channel.
@@ -188,9 +180,10 @@ func TestA20_SubscriberThatDoesNotEnd(t *testing.T) {
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
 		sub := make(fake.ManualSubscription)
 		b.AddConsumerHandler("h", "in", sub, nothing)
-		stopped := b.start(t, t.Context())
+		running, err := testutil.Start(t.Context(), b)
+		require.NoError(t, err)
 		require.NoError(t, b.Close())
-		require.ErrorContains(t, stopped(), "did not end its subscription")
+		require.ErrorContains(t, running.Wait(), "did not end its subscription")
 		close(sub)
 	})
 }
@@ -215,16 +208,15 @@ func TestC1_AnswerInheritsNothing(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 		msg := message.NewMessageWithContext(ctx, "question", nil)
 		outboxstore.SetIdempotencyKey(msg, "", "order-1")
 		return b.outbox.Publisher().Publish("in", msg)
 	}))
 
-	require.Equal(t, "answer", receive(t, answers))
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	require.Equal(t, "answer", testutil.Receive(t, "the answer", answers))
+	stop()
 }
 
 // C1: reusing an idempotency key for another topic returns ErrConflict instead of silently dropping the message.

@@ -6,6 +6,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // failsToClose is a subscriber and a publisher whose shared client is already closed.
@@ -21,10 +23,11 @@ func TestErrorsFromCloseAreOnlyLogged(t *testing.T) {
 	client := failsToClose{b.broker, b.broker}
 	b.AddHandler("h", "in", client, "out", client, message.PassthroughHandler)
 	ctx, cancel := context.WithCancel(t.Context())
-	stopped := b.start(t, ctx)
+	running, err := testutil.Start(ctx, b)
+	require.NoError(t, err)
 	cancel()
 
-	require.NoError(t, stopped())
+	require.NoError(t, running.Wait())
 	require.True(t, b.log.Has("error", "subscriber_close_failed"), b.log)
 	require.True(t, b.log.Has("error", "publisher_close_failed"), b.log)
 }

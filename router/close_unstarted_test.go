@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -50,7 +51,8 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
-			stopped := b.start(t, ctx)
+			running, err := testutil.Start(ctx, b)
+			require.NoError(t, err)
 			if test.late != nil {
 				test.late(t, b)
 			} else {
@@ -63,7 +65,7 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 				require.NoError(t, b.Close())
 			}
 
-			require.NoError(t, stopped())
+			require.NoError(t, running.Wait())
 			require.False(t, b.log.Has("error"), b.log)
 			require.ErrorIs(t, b.RunHandlers(t.Context()), router.ErrUsed)
 		})
@@ -72,13 +74,16 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 
 func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 	b := newBench(t)
-	running := make(chan struct{})
+	started := make(chan struct{})
 	result := make(chan error, 1)
 	b.AddConsumerHandler("first", "in", b.subscriber(), func(*message.Message) error {
-		close(running)
-		for !b.log.Has("info", "Closing router") {
-			time.Sleep(time.Millisecond)
-		}
+		close(started)
+		assert.NoError(t, testutil.Poll("the start of the shutdown", func() error {
+			if !b.log.Has("info", "Closing router") {
+				return fmt.Errorf("the log has only:\n%s", b.log)
+			}
+			return nil
+		}))
 
 		late := b.AddConsumerHandler("late", "late", b.subscriber(), nothing)
 		err := b.RunHandlers(t.Context())
@@ -88,26 +93,24 @@ func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
-	receive(t, running)
-	require.NoError(t, b.Close())
-	require.ErrorIs(t, receive(t, result), router.ErrUsed)
-
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the handler's start", started)
+	stop()
+	require.ErrorIs(t, testutil.Receive(t, "the result of RunHandlers", result), router.ErrUsed)
 	require.False(t, b.log.Has("error"), b.log)
 }
 
 func TestCloseWhileHandlersAreAdded(t *testing.T) {
 	b := newBench(t)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
-	var stop atomic.Bool
+	var stopAdding atomic.Bool
 	added := make(chan struct{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for i := 0; !stop.Load() && i < 2000; i++ {
+		for i := 0; !stopAdding.Load() && i < 2000; i++ {
 			b.AddConsumerHandler(fmt.Sprint("h", i), "in", b.subscriber(), nothing)
 			if i == 10 {
 				close(added)
@@ -115,11 +118,9 @@ func TestCloseWhileHandlersAreAdded(t *testing.T) {
 		}
 	}()
 
-	receive(t, added)
-	require.NoError(t, b.Close())
-	stop.Store(true)
-	receive(t, done)
-
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the first handlers to be added", added)
+	stop()
+	stopAdding.Store(true)
+	testutil.Receive(t, "the last handler to be added", done)
 	require.False(t, b.log.Has("error", "router_close_timed_out"))
 }

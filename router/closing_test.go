@@ -47,18 +47,19 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
-			stopped := b.start(t, ctx)
+			running, err := testutil.Start(ctx, b)
+			require.NoError(t, err)
 			b.publish(t, "in", "1")
-			receive(t, begun)
-			ended := make(chan bool)
+			testutil.Receive(t, "the handler's start", begun)
+			ended := make(chan struct{})
 
 			go func() { end(b, cancel); close(ended) }()
-			require.Eventually(t, func() bool { return b.log.Has("info", "Closing router") }, wait, time.Millisecond)
+			b.awaitLog(t, "info", "Closing router")
 
 			close(finish)
-			require.NoError(t, receive(t, cancelled), "the handler's context ended too early")
-			require.NoError(t, stopped())
-			receive(t, ended)
+			require.NoError(t, testutil.Receive(t, "the state of the handler's context", cancelled), "the handler's context ended too early")
+			require.NoError(t, running.Wait())
+			testutil.Receive(t, "the shutdown call to return", ended)
 			require.True(t, b.handled(t, "slow", "1"))
 		})
 	}
@@ -71,10 +72,8 @@ func TestA20_CloseLogsNoError(t *testing.T) {
 		b := newBench(t)
 		b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
 		b.AddConsumerHandler("second", "in", b.subscriber(), nothing)
-		stopped := b.start(t, t.Context())
-		require.NoError(t, b.Close())
-
-		require.NoError(t, stopped())
+		stop := testutil.Run(t, b)
+		stop()
 		require.Zero(t, b.log.Count("error"), b.log)
 	}
 }
@@ -90,9 +89,8 @@ func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 4 * time.Second })
 		joiner := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
 		b.AddConsumerHandler("joined", "in", router.Configure(shared{b.subscriber()}, router.SubscriberConfig{Joiner: joiner}), nothing)
-		stopped := b.start(t, t.Context())
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop := testutil.Run(t, b)
+		stop()
 	})
 }
 
@@ -110,13 +108,11 @@ func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 			return nil // the unit of work must detect the cancellation without an error
 		})
 
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "in", "1")
-		receive(t, begun)
-		require.NoError(t, b.Close())
-
-		require.NoError(t, stopped())
-		require.Equal(t, b.cfg.CloseTimeout, receive(t, ran))
+		testutil.Receive(t, "the handler's start", begun)
+		stop()
+		require.Equal(t, b.cfg.CloseTimeout, testutil.Receive(t, "the handler's return", ran))
 		require.False(t, b.handled(t, "stuck", "1"))
 	})
 }
@@ -136,17 +132,16 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 
 		b.AddConsumerHandler("many", "in", fake.Subscriber(in), stuck)
 		b.AddConsumerHandler("one", "one", b.subscriber(), stuck)
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "one", "single")
-		receive(t, begun)
+		testutil.Receive(t, "the handler's start", begun)
 
 		for i := range 20 {
 			in <- message.NewMessage(fmt.Sprint("m", i), []byte("{}"))
-			receive(t, begun)
+			testutil.Receive(t, "the handler's start", begun)
 		}
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		const line = "Handler is interrupted at the close timeout"
 		require.True(t, b.log.Has("error", line, "Raise CloseTimeout", "consumer=many", "messages=20", "message_uuid=m0, m1, m2, m3, m4", `err="20 messages were unfinished after 50ms"`), b.log)
 		require.False(t, b.log.Has("error", line, "m5"), b.log)
@@ -166,10 +161,13 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 	t.Run("twice, and run again", func(t *testing.T) {
 		b := newBench(t)
 		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
-		stopped := b.start(t, t.Context())
+		running, err := testutil.Start(t.Context(), b)
+		require.NoError(t, err)
+
 		require.NoError(t, b.Close())
 		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+
+		require.NoError(t, running.Wait())
 		require.ErrorIs(t, b.Run(t.Context()), router.ErrUsed)
 	})
 
@@ -181,7 +179,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 			go func() { result <- b.Run(t.Context()) }()
 			require.NoError(t, b.Close())
 
-			err := receive(t, result)
+			err := testutil.Receive(t, "the result of Run", result)
 			require.True(t, err == nil || errors.Is(err, router.ErrUsed), "%v", err)
 		}
 	})
@@ -189,9 +187,10 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 	t.Run("without any handler", func(t *testing.T) {
 		b := newBench(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		stopped := b.start(t, ctx)
+		running, err := testutil.Start(ctx, b)
+		require.NoError(t, err)
 		cancel()
-		require.NoError(t, stopped())
+		require.NoError(t, running.Wait())
 	})
 
 	t.Run("context ended before", func(t *testing.T) {
@@ -218,16 +217,15 @@ func TestA11_PhantomIsNacked(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	phantom := message.NewMessage("", nil)
 	in <- phantom
-	receive(t, phantom.Nacked())
+	testutil.Receive(t, "the empty message's nack", phantom.Nacked())
 
 	in <- message.NewMessage("real", nil)
-	require.Equal(t, "real", receive(t, seen))
+	require.Equal(t, "real", testutil.Receive(t, "a handled message", seen))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	purged, err := b.inbox.Purge(t.Context(), inboxstore.Retention{Processed: 1, Dead: 1}, 10)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, purged, "only the real message has a row")
@@ -257,12 +255,13 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
-			stopped := b.start(t, ctx)
+			running, err := testutil.Start(ctx, b)
+			require.NoError(t, err)
 			b.publish(t, "in", "1")
-			require.Eventually(t, func() bool { return b.log.Has("error", "Database is away", "consumer=billing") }, wait, time.Millisecond)
+			b.awaitLog(t, "error", "Database is away", "consumer=billing")
 
 			end(b, cancel)
-			require.NoError(t, stopped())
+			require.NoError(t, running.Wait())
 			require.False(t, b.log.Has("error", "Handler is interrupted at the close timeout"), "%s", b.log)
 		})
 	}
@@ -306,9 +305,6 @@ func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
 		r.AddConsumerHandler(name, name, shared, func(*message.Message) error { return nil })
 	}
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, ended)
-	require.NoError(t, r.Close())
-	require.NoError(t, <-ended)
+	stop := testutil.Run(t, r)
+	stop()
 }

@@ -11,6 +11,7 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -116,7 +117,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		b := newBench(t, strict())
 		add(b)
 		b.AddConsumerHandler("no output", "a", b.subscriber(), nothing).AddMiddleware(signOutput)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		require.NotContains(t, b.log.String(), "middleware_misses_output")
 		b.AddHandler("late", "b", b.subscriber(), "out", nil, returnsMessage).AddMiddleware(signOutput)
 		require.NoError(t, b.RunHandlers(t.Context()))

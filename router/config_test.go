@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -131,9 +132,8 @@ func TestA14_ConsumerNameThatIsTooLong(t *testing.T) {
 	b := newBench(t)
 	cfg := router.SubscriberConfig{Consumer: strings.Repeat("x", inbox.MaxID+1), EnableAccepted: router.Off}
 	b.AddConsumerHandler("long", "in", router.Configure(b.subscriber(), cfg), nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 }
 
 func TestA14_SharedConsumerOnTheEmbeddedRouter(t *testing.T) {
@@ -154,15 +154,12 @@ func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
 	})
 
 	b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
-	require.Eventually(t, func() bool {
-		return b.log.Has("error", "router: the handler returned messages, but no outbox is in force for it") // alerts match this text
-	}, wait, time.Millisecond)
+	b.awaitLog(t, "error", "router: the handler returned messages, but no outbox is in force for it") // alerts match this text
 	require.ErrorIs(t, middleware.ErrOutputWithoutOutbox, router.ErrOutputWithoutOutbox, "programs compare either")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.False(t, b.handled(t, "h", "1"))
 }
 
@@ -195,7 +192,7 @@ func TestA13_Detection(t *testing.T) {
 				return nil
 			})
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			for _, id := range []string{"twice", "twice", "last"} {
 				msg := message.NewMessage(id, nil)
 				require.NoError(t, b.broker.Publish("in", msg))
@@ -208,11 +205,10 @@ func TestA13_Detection(t *testing.T) {
 
 			got := map[string]int{}
 			for range want["twice"] + want["last"] {
-				got[receive(t, seen)]++
+				got[testutil.Receive(t, "a handled message", seen)]++
 			}
 
-			require.NoError(t, b.Close()) // waits for running handlers, including any duplicate
-			require.NoError(t, stopped())
+			stop() // waits for running handlers, including any duplicate
 
 			for len(seen) > 0 {
 				got[<-seen]++

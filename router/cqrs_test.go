@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -64,13 +65,12 @@ func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 	})
 	require.NoError(t, err)
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	reply, err := requestreply.SendWithReply(t.Context(), bus, backend, &ship{"7"})
 	require.NoError(t, err)
 	require.ErrorContains(t, reply.Error, errPlanned.Error())
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped()) // shutdown drains the outbox
-	require.Equal(t, "replies", receive(t, topics))
+	stop() // shutdown drains the outbox
+	require.Equal(t, "replies", testutil.Receive(t, "a forwarded message", topics))
 	require.Empty(t, topics)
 }

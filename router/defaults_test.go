@@ -55,19 +55,16 @@ func triesByDefault(t *testing.T) int {
 		return errors.New("planned")
 	})
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, ended)
+	stop := testutil.Run(t, r)
 	require.NoError(t, broker.Publish("in", message.NewMessage("m", nil)))
-
-	require.Eventually(t, func() bool {
+	testutil.EventuallyEqual(t, "one failed delivery", 1, func() int {
 		failed, err := inbox.Failing(t.Context(), inboxstore.DeadFilter{})
-		return err == nil && len(failed) == 1
-	}, time.Minute, time.Millisecond)
-
+		require.NoError(t, err)
+		return len(failed)
+	})
 	n := int(tries.Load())
-	require.NoError(t, r.Close())
-	require.NoError(t, <-ended)
+
+	stop()
 	require.NoError(t, broker.Close())
 
 	return n

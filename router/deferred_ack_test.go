@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -59,7 +60,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 
 			out, err := b.broker.Subscribe(t.Context(), "out")
 			require.NoError(t, err)
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 
 			for runs < 2 || (name == "nack" && runs < 3) {
 				msg = message.NewMessage("m", []byte("{}"))
@@ -70,16 +71,15 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 				case <-msg.Nacked():
 				}
 
-				assert.False(t, receive(t, acked), "the broker had its answer before the work was committed")
-				receive(t, settled)
+				assert.False(t, testutil.Receive(t, "the handler's run", acked), "the broker had its answer before the work was committed")
+				testutil.Receive(t, "the handler's background work", settled)
 			}
 
-			forwarded := receive(t, out)
+			forwarded := testutil.Receive(t, "a forwarded message", out)
 			assert.Equal(t, "m", forwarded.UUID)
 
 			forwarded.Ack()
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			stop()
 			assert.True(t, b.handled(t, "h", "m"))
 		})
 	}
@@ -101,10 +101,9 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 			}
 
 			b.AddConsumerHandler("h", "in", router.Configure(p, cfg), runs.handle)
-			stopped := b.start(t, t.Context())
-			receive(t, runs.done)
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			stop := testutil.Run(t, b)
+			testutil.Receive(t, "the last message's success", runs.done)
+			stop()
 			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
 
@@ -128,13 +127,12 @@ func TestC2_MessageThatIsHandedOnKeepsItsDetails(t *testing.T) {
 	b.AddHandler("h", "in", fake.Subscriber(in), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 		return []*message.Message{msg}, nil
 	})
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	msg := message.NewMessage("m", []byte("{}"))
 	outboxstore.SetOrderingKey(msg, "customer 7")
 	in <- msg
-	receive(t, msg.Acked())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the ack", msg.Acked())
+	stop()
 
 	rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)

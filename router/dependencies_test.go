@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/ThreeDotsLabs/watermill/components/delay"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/go-sql-driver/mysql"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/lib/pq"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -75,9 +76,8 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 			require.NoError(t, err)
 
 			if c.cause == "" {
-				stopped := b.start(t, t.Context())
-				require.NoError(t, b.Close())
-				require.NoError(t, stopped())
+				stop := testutil.Run(t, b)
+				stop()
 				require.NotContains(t, b.log.String(), "dependency_unreadable")
 				return
 			}

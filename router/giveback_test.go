@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -47,31 +48,32 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	running, err := testutil.Start(t.Context(), b)
+	require.NoError(t, err)
 	for _, id := range []string{"failed", "kept from it"} {
 		msg := message.NewMessage(id, []byte("{}"))
 		in <- msg
-		receive(t, msg.Nacked())
+		testutil.Receive(t, "the nack", msg.Nacked())
 	}
 
-	require.Equal(t, "kept from it", receive(t, back))
+	require.Equal(t, "kept from it", testutil.Receive(t, "a requeued message", back))
 
 	begun := message.NewMessage("begun", []byte("{}"))
 	late := message.NewMessage("late", []byte("{}"))
 	in <- begun
-	receive(t, started)
+	testutil.Receive(t, "the handler's start", started)
 	closed := make(chan error, 1)
 
 	go func() { closed <- b.Close() }()
-	require.Eventually(t, func() bool { return b.log.Has("info", "Closing router") }, wait, time.Millisecond)
+	b.awaitLog(t, "info", "Closing router")
 
 	in <- late
 	close(finish)
-	require.Equal(t, "late", receive(t, back))
+	require.Equal(t, "late", testutil.Receive(t, "a requeued message", back))
 
-	require.NoError(t, receive(t, closed))
-	require.NoError(t, stopped())
-	receive(t, begun.Acked())
+	require.NoError(t, testutil.Receive(t, "the result of Close", closed))
+	require.NoError(t, running.Wait())
+	testutil.Receive(t, "the running message's ack", begun.Acked())
 	require.Empty(t, back)
 }
 
@@ -95,13 +97,11 @@ func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	back := make(chan string, 1)
 	configured := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Consumer: "c"})
 	b.AddConsumerHandler("h", "in", partingAround{configured, back}, nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	msg := message.NewMessage("kept from it", []byte("{}"))
 	in <- msg
-	receive(t, msg.Nacked())
-	require.NoError(t, b.Close())
-
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the nack", msg.Nacked())
+	stop()
 	require.Len(t, back, 1, "messages that were given back")
 }
 
@@ -113,7 +113,8 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 			in := make(chan *message.Message)
 			back := make(chan string)
 			b.AddConsumerHandler("h", "in", parting{in, back}, func(*message.Message) error { t.Error("it was handled"); return nil })
-			stopped := b.start(t, t.Context())
+			running, err := testutil.Start(t.Context(), b)
+			require.NoError(t, err)
 			in <- message.NewMessage("", nil) // requeuing this empty message blocks the subscription
 			synctest.Wait()
 			closed := make(chan error, 1)
@@ -122,11 +123,11 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 			in <- message.NewMessage("late", []byte("{}"))
 
 			synctest.Wait()
-			require.Empty(t, receive(t, back))
-			require.Equal(t, "late", receive(t, back))
+			require.Empty(t, testutil.Receive(t, "a requeued message", back))
+			require.Equal(t, "late", testutil.Receive(t, "a requeued message", back))
 
-			require.NoError(t, receive(t, closed))
-			require.NoError(t, stopped())
+			require.NoError(t, testutil.Receive(t, "the result of Close", closed))
+			require.NoError(t, running.Wait())
 		}
 	})
 }
@@ -148,14 +149,12 @@ func TestB6_A20_HeldMessageIsNotDeadLettered(t *testing.T) {
 		noTransaction := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
 		subscriber := router.Configure(deadLettering{parting{in, back}}, router.SubscriberConfig{Joiner: noTransaction})
 		b.AddConsumerHandler("h", "in", subscriber, func(*message.Message) error { return errPlanned })
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		in <- message.NewMessage("hold limit", nil)
 		time.Sleep(20 * time.Minute)
 		in <- message.NewMessage("shutdown", nil)
 		time.Sleep(time.Second)
-		require.NoError(t, b.Close())
-
-		require.NoError(t, stopped())
-		require.Equal(t, []string{"hold limit", "shutdown"}, []string{receive(t, back), receive(t, back)})
+		stop()
+		require.Equal(t, []string{"hold limit", "shutdown"}, []string{testutil.Receive(t, "a requeued message", back), testutil.Receive(t, "a requeued message", back)})
 	})
 }

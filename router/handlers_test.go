@@ -10,6 +10,7 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -20,7 +21,7 @@ func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 	poison := make(fake.Sink, 2)
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	queue, err := wm.PoisonQueue(poison, "poison")
 	require.NoError(t, err)
 
@@ -31,12 +32,11 @@ func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 
 	for _, name := range []string{"late", "later"} {
 		b.publish(t, name, "1")
-		receive(t, poison)
+		testutil.Receive(t, "the message on the poison topic", poison)
 		require.False(t, b.handled(t, name, "1"), "its replay would be skipped")
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // B6: if Watermill hides the subscriber of an embedded handler, the router warns at startup and still deduplicates. Configure fixes it.
@@ -47,18 +47,17 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	handler := func(*message.Message) error { handled <- true; return nil }
 	b.Router.Router.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
 	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
 	const warning = "WARNING: this version of Watermill hides a handler"
 	require.Equal(t, 1, b.log.Count("error", warning, "router.Configure", "topic=a"), "%s", b.log)
 
 	for i, topic := range []string{"a", "b", "a"} {
 		b.publish(t, topic, strconv.Itoa(i))
-		receive(t, handled)
+		testutil.Receive(t, "a handled message", handled)
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Equal(t, 1, b.log.Count("error", warning), "%s", b.log)
 	require.Equal(t, 1, b.log.Count("info", "Handler plan", "consumer=unknown", "on_failure=nack"), "%s", b.log)
 	require.Equal(t, 1, b.log.Count("info", "Handler plan", "consumer=known", "stored_messages=true"), "%s", b.log)
@@ -103,7 +102,7 @@ func TestD5_EndWhileSubscribing(t *testing.T) {
 				cancel()
 			}
 
-			require.NoError(t, receive(t, ended))
+			require.NoError(t, testutil.Receive(t, "the result of Run", ended))
 		})
 	}
 }
@@ -142,6 +141,6 @@ func TestSubscribersAreNotClosedWhileTheySubscribe(t *testing.T) {
 	<-s.asked
 	cancel()
 
-	require.NoError(t, receive(t, ended))
+	require.NoError(t, testutil.Receive(t, "the result of Run", ended))
 	require.False(t, b.log.Has("error", "closed while it subscribes"), b.log)
 }

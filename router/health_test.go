@@ -120,7 +120,7 @@ func TestA25_EndedSubscriptionFailsLiveness(t *testing.T) {
 		b.AddConsumerHandler("audit", "orders", b.subscriber(), nothing)
 		b.Router.Router.AddNoPublisherHandler("billing", "orders", ending, nothing)
 		shipping := b.AddConsumerHandler("shipping", "orders", stopping, nothing)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		shipping.Stop()
 		<-shipping.Stopped()
@@ -203,7 +203,7 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				broker := newPingedBroker()
 				b := test.setup(t, broker)
-				b.start(t, t.Context())
+				testutil.Run(t, b)
 				require.NoError(t, b.Ready(t.Context()))
 				broker.fail(errBrokerDown)
 
@@ -233,7 +233,7 @@ func TestA25_PingThatHangsOrPanics(t *testing.T) {
 		b := newBench(t, func(c *router.Config) { c.Publisher = broker })
 		b.AddConsumerHandler("billing", "orders", broker, nothing)
 		b.AddConsumerHandler("shipping", "orders", broker, nothing)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		broker.onPing(func() error { panic("broken ping") })
 		require.ErrorContains(t, b.Ready(t.Context()), "broken ping")
@@ -279,7 +279,7 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 						})
 					})
 
-					b.start(t, t.Context())
+					testutil.Run(t, b)
 					require.NoError(t, b.Ready(t.Context()))
 					appendToOutbox(t, b, 12)
 					time.Sleep(2 * time.Minute)
@@ -312,7 +312,7 @@ func TestA25_OneFailingMessageIsNotAnOutage(t *testing.T) {
 		b := newBench(t, func(c *router.Config) {
 			c.Publisher = fake.Failing(errors.New("message too large"))
 		})
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		appendToOutbox(t, b, 1)
 
 		for range 60 {
@@ -345,7 +345,7 @@ func TestA25_HealthHandler(t *testing.T) {
 
 		expect("GET", "/healthz", 200, "ok\n")
 		expect("GET", "/readyz", 503, "the router has not started\n")
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		for _, path := range []string{"/livez", "/readyz", "/internal/health/readyz?verbose", "/stripped/readyz"} {
 			expect("GET", path, 200, "ok\n")

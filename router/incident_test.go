@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -21,15 +22,16 @@ func TestE12_OutageLogsEveryDeadMessageAndCountsTheRest(t *testing.T) {
 				c.Retry = router.Retry{MaxAttempts: attempts, Interval: time.Microsecond, Pauses: pauses}
 			})
 			b.AddConsumerHandler("h", "in", b.subscriber(), func(msg *message.Message) error { return fmt.Errorf("order %s: %w", msg.UUID, errPlanned) })
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 
 			for i := range messages {
 				b.publish(t, "in", fmt.Sprint(i))
 			}
 
-			require.Eventually(t, func() bool { return b.log.Count("error", "message_dead_attempts_exhausted") == messages }, wait, time.Millisecond)
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			testutil.EventuallyEqual(t, "a log line for each dead message", messages, func() int {
+				return b.log.Count("error", "message_dead_attempts_exhausted")
+			})
+			stop()
 
 			lines := b.log.Count("error", "event=handler_failed")
 			require.Less(t, lines, messages)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -37,17 +38,16 @@ func TestA12_DecoratedPublishers(t *testing.T) {
 	end, err := b.broker.Subscribe(t.Context(), "end")
 	require.NoError(t, err)
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	msg := message.NewMessage("1", nil)
 	wm.SetCorrelationID("order 7", msg)
 	require.NoError(t, b.broker.Publish("in", msg))
-	last := receive(t, end)
+	last := testutil.Receive(t, "the last output", end)
 
 	last.Ack()
 	require.Equal(t, "order 7", wm.MessageCorrelationID(last), "the middleware is around the handler's function")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A5: a handler that calls Nack and returns nil requests a redelivery, so its work must be rolled back.
@@ -75,12 +75,11 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 					return nil
 				})
 
-				stopped := b.start(t, t.Context())
+				stop := testutil.Run(t, b)
 				b.publish(t, "in", "1")
-				require.Eventually(t, func() bool { return len(runs) == 2 }, wait, time.Millisecond)
+				testutil.EventuallyEqual(t, "the handler's second run", 2, func() int { return len(runs) })
 
-				require.NoError(t, b.Close())
-				require.NoError(t, stopped())
+				stop()
 				require.True(t, b.handled(t, "h", "1"))
 				require.True(t, b.log.Has("error", "the handler called Nack"))
 			})
@@ -100,12 +99,10 @@ func TestA20_MessageWhoseContextNeverEnds(t *testing.T) {
 			return nil
 		})
 
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		in <- message.NewMessage("1", nil)
-		receive(t, begun)
-		require.NoError(t, b.Close())
-
-		require.NoError(t, stopped())
+		testutil.Receive(t, "the handler's start", begun)
+		stop()
 		require.False(t, b.handled(t, "stuck", "1"))
 	})
 }
@@ -127,12 +124,11 @@ func TestA12_MiddlewareThatCopiesTheMessage(t *testing.T) {
 		})
 
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(msg *message.Message) error { return errors.New(string(msg.Payload)) })
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "in", "1")
-		require.Eventually(t, func() bool { return b.log.Has("error", "is kept as a dead inbox row") }, wait, time.Millisecond)
+		b.awaitLog(t, "error", "is kept as a dead inbox row")
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 
 		cause := `err="{}+"`
 		if !keeps {
@@ -152,12 +148,11 @@ func TestA12_DecoratorThatDropsTheContext(t *testing.T) {
 	}))
 
 	b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
-	require.Eventually(t, func() bool { return b.log.Has("error", "copied.SetContext(msg.Context())") }, wait, time.Millisecond)
+	b.awaitLog(t, "error", "copied.SetContext(msg.Context())")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A12: a middleware that a plugin adds also runs outside the transaction.
@@ -176,12 +171,11 @@ func TestA12_MiddlewareOfAPlugin(t *testing.T) {
 	})
 
 	b.Router.Router.AddNoPublisherHandler("h", "in", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
-	require.Error(t, receive(t, inside))
+	require.Error(t, testutil.Receive(t, "the middleware's run", inside))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A11: a message without an ID is stored as dead even if a middleware fails it before the inbox runs.
@@ -191,13 +185,12 @@ func TestA11_MessageWithoutIDThatAMiddlewareRefuses(t *testing.T) {
 		return func(*message.Message) ([]*message.Message, error) { return nil, errPlanned }
 	})
 	b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
 	require.NoError(t, b.broker.Publish("in", message.NewMessage("", []byte("foreign"))))
-	require.Eventually(t, func() bool { return b.log.Has("error", "is kept as a dead inbox row") }, wait, time.Millisecond)
+	b.awaitLog(t, "error", "is kept as a dead inbox row")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
@@ -218,25 +211,24 @@ func TestA12_A1_HandlerThatSubscribes(t *testing.T) {
 		}
 
 		asked <- true
-		reply := receive(t, in)
+		reply := testutil.Receive(t, "the reply", in)
 		reply.Ack()
 		handled <- msg.UUID + reply.UUID
 
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.accept(t, "h", "1")
 
 	for _, id := range []string{"1", "2", "3", "4"} {
 		if id != "1" {
 			b.publish(t, "in", id)
 		}
-		receive(t, asked)
+		testutil.Receive(t, "the handler's subscription", asked)
 		b.publish(t, "replies", "r")
-		require.Equal(t, id+"r", receive(t, handled))
+		require.Equal(t, id+"r", testutil.Receive(t, "a handled message", handled))
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -29,20 +30,19 @@ func TestA16_JoinerThatFindsNothingIsNamed(t *testing.T) {
 				return nil
 			})
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			if test.inbox == router.On {
 				b.accept(t, "billing", "accepted")
-				require.Equal(t, "accepted", receive(t, got))
+				require.Equal(t, "accepted", testutil.Receive(t, "a handled message", got))
 				require.Zero(t, b.log.Count("error", "Joiner finds no transaction"))
 			}
 
 			for _, id := range []string{"m1", "m2"} {
 				b.publish(t, "orders", id)
-				require.Equal(t, id, receive(t, got))
+				require.Equal(t, id, testutil.Receive(t, "a handled message", got))
 			}
 
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			stop()
 			const said = "Joiner finds no transaction"
 			require.Equal(t, 1, b.log.Count("error", said), "%s", b.log)
 			require.True(t, b.log.Has("error", said, "router_test.wrapped", "billing", "orders", "wmsqlv4"), "%s", b.log)

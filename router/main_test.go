@@ -1,7 +1,7 @@
 package router_test
 
 import (
-	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -72,36 +72,47 @@ func prepareBench(change ...func(*router.Config)) *bench {
 
 func (b *bench) subscriber() message.Subscriber { return wrapped{b.broker} }
 
-// start runs the router and returns a function that waits for Run to return.
-func (b *bench) start(t *testing.T, ctx context.Context) (stopped func() error) {
-	result := make(chan error, 1)
-	go func() { result <- b.Run(ctx) }()
-	testutil.AwaitRunning(t, b, result)
-
-	return func() error {
-		select {
-		case err := <-result:
-			return err
-		case <-time.After(2 * wait):
-			require.FailNow(t, "the router did not stop")
-			return nil
-		}
-	}
+// listDead returns the dead messages of all consumers.
+func (b *bench) listDead(t *testing.T) []inboxstore.DeadRow {
+	t.Helper()
+	rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	return rows
 }
 
+// storedCounts returns the numbers of the consumer's stored messages, by state.
+func (b *bench) storedCounts(t *testing.T, consumer string) inboxstore.Stored {
+	t.Helper()
+	stored, err := b.inbox.Stored(t.Context(), consumer)
+	require.NoError(t, err)
+	return stored
+}
+
+// awaitOneDead waits until exactly one dead message matches the filter, and returns it.
+func (b *bench) awaitOneDead(t *testing.T, filter inboxstore.DeadFilter) inboxstore.DeadRow {
+	t.Helper()
+
+	var rows []inboxstore.DeadRow
+	testutil.EventuallyEqual(t, "one dead message", 1, func() int {
+		var err error
+		rows, err = b.inbox.ListDead(t.Context(), filter)
+		require.NoError(t, err)
+		return len(rows)
+	}, testutil.Showing(b.log.String))
+
+	return rows[0]
+}
+
+// awaitLog waits for a line at the level that contains all of parts.
+func (b *bench) awaitLog(t *testing.T, level string, parts ...string) {
+	t.Helper()
+	what := fmt.Sprintf("an %s line with %q", level, parts)
+	testutil.Eventually(t, what, func() bool { return b.log.Has(level, parts...) }, testutil.Showing(b.log.String))
+}
+
+// publish sends a message with the payload "{}" through the broker.
 func (b *bench) publish(t *testing.T, topic, id string) {
 	require.NoError(t, b.broker.Publish(topic, message.NewMessage(id, []byte("{}"))))
-}
-
-func receive[T any](t *testing.T, from <-chan T) T {
-	t.Helper()
-	select {
-	case v := <-from:
-		return v
-	case <-time.After(wait):
-		require.FailNow(t, "nothing came")
-		panic("unreachable")
-	}
 }
 
 func nothing(*message.Message) error { return nil }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -175,14 +176,14 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 
 	if a.method == "embedded late" {
 		r.AddConsumerHandler("idle", "idle", &partitioned{name: "kafka.Subscriber"}, nothing)
-		stop = run(t, r.Run, r.Running())
+		stop = runUntilCanceled(t, r)
 		r.Router.AddNoPublisherHandler("billing", "orders", subscriber, handle)
 		require.NoError(t, r.RunHandlers(t.Context()))
 		return stop
 	}
 
 	a.register(t, r, subscriber, handle)
-	return run(t, r.Run, r.Running())
+	return runUntilCanceled(t, r)
 }
 
 type event struct{}
@@ -242,20 +243,23 @@ func (a *application) startChain(t *testing.T, store router.Inbox, subscriber me
 	r.AddNoPublisherHandler("billing", "orders", subscriber, handle)
 	r.AddNoPublisherHandler("billing_stored", "orders", stored, handle)
 
-	stopRouter := run(t, r.Run, r.Running())
+	stopRouter := runUntilCanceled(t, r)
 	return func() {
 		stopRouter()
 		assert.NoError(t, stored.Close())
 	}
 }
 
-func run(t *testing.T, run func(context.Context) error, running <-chan struct{}) (stop func()) {
+// runUntilCanceled starts a router. stop cancels its context and waits until it has stopped.
+func runUntilCanceled(t *testing.T, r testutil.Router) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- run(ctx) }()
-	receive(t, running)
+	t.Cleanup(cancel)
+	running, err := testutil.Start(ctx, r)
+	require.NoError(t, err)
+
 	return func() {
 		cancel()
-		assert.NoError(t, receive(t, ended))
+		testutil.Receive(t, "the router's shutdown", running.Ended())
+		assert.NoError(t, running.Wait())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -47,18 +48,18 @@ func TestA12_A15_LeasedHandlerOnTheEmbeddedRouter(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
 	b.publish(t, "in", "1")
 
-	require.Eventually(t, func() bool { // unlike Seen, b.handled also reports a row that is staged but not yet leased
+	// Unlike Seen, b.handled also reports a row that is inserted but not yet leased.
+	testutil.Eventually(t, "the message to be processed", func() bool {
 		seen, err := b.inbox.Seen(t.Context(), inbox.Key{Consumer: "remote", MessageID: "1"})
 		return err == nil && seen
-	}, wait, time.Millisecond)
+	}, testutil.Showing(b.log.String))
 
 	require.True(t, b.handled(t, "remote", "1"))
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Len(t, runs, 2)
 
 	for range 2 {

@@ -16,6 +16,7 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -72,7 +73,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				return []*message.Message{message.NewMessage("out", nil)}, nil
 			})
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			b.publish(t, "in", "1")
 
 			var all map[string][]point
@@ -87,8 +88,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				assert.Contains(t, b.log.String()+workerLog.String(), errRefusedTopic.Error())
 			}, wait, 10*time.Millisecond)
 
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			stop()
 
 			for name, points := range all {
 				for _, p := range points {
@@ -128,20 +128,21 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 			}))
 		}
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		benches[name] = b
 	}
 
 	expect := func(gauge, state string, want map[string]int64) {
-		require.EventuallyWithT(t, func(t *assert.CollectT) {
+		t.Helper()
+		testutil.EventuallyEqual(t, "each router's value of "+gauge, want, func() map[string]int64 {
 			got := map[string]int64{}
 			for _, p := range collect(t, reader)[gauge] {
 				if p.get("state") == state {
 					got[p.get("router")] = p.value
 				}
 			}
-			assert.Equal(t, want, got)
-		}, wait, 10*time.Millisecond)
+			return got
+		})
 	}
 
 	expect("watermill_inbox.outbox.depth", "pending", map[string]int64{"a": 1, "b": 2})

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -24,11 +25,8 @@ func TestNilLoggerReportsOnlyRisks(t *testing.T) {
 		require.NoError(t, err)
 
 		r.AddConsumerHandler("billing", "orders", router.Configure(newBench(t).subscriber(), attemptsAlone), nothing)
-		ended := make(chan error, 1)
-		go func() { ended <- r.Run(t.Context()) }()
-		receive(t, r.Running())
-		require.NoError(t, r.Close())
-		require.NoError(t, receive(t, ended))
+		stop := testutil.Run(t, r)
+		stop()
 
 		return out.String()
 	}

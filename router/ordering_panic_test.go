@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -44,7 +45,7 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 						return nil
 					})
 
-					stopped := b.start(t, t.Context())
+					stop := testutil.Run(t, b)
 					sent := strings.Fields(ids)
 					for _, id := range sent {
 						for acked := false; !acked; {
@@ -62,8 +63,7 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 					}
 
 					time.Sleep(2 * time.Minute)
-					require.NoError(t, b.Close())
-					require.NoError(t, stopped())
+					stop()
 					require.Equal(t, slices.Concat(sent[:1], sent), runs)
 					require.True(t, b.log.Has("error", "ordering_key_panicked", "no tenant"), b.log)
 				})
@@ -76,15 +76,14 @@ func TestPanicInOrderingKeyIsLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{OrderingKey: keyOrPanic}), nothing)
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 
 		for _, id := range []string{"a1!", "a2!", "a3!"} {
 			b.publish(t, "in", id)
 			time.Sleep(40 * time.Second)
 		}
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		require.Equal(t, 2, b.log.Count("error", "ordering_key_panicked"))
 		require.True(t, b.log.Has("error", "ordering_key_panicked", "a3!"))
 	})

@@ -17,6 +17,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -43,7 +44,7 @@ func startOutcomes(t *testing.T, change ...func(*router.Config)) *bench {
 		return nil
 	})
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	return b
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -20,11 +21,10 @@ import (
 // outgoing runs the router until it has handled the messages, and returns the outbox's envelopes by
 // message ID. It must be called in a synctest bubble.
 func (b *bench) outgoing(t *testing.T, messages ...*message.Message) map[string]outboxstore.Envelope {
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	require.NoError(t, b.broker.Publish("in", messages...))
 	time.Sleep(time.Minute)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 
 	rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)

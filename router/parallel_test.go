@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -79,14 +80,14 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 				return nil
 			})
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			for i := range 16 {
 				broker.queue <- fmt.Sprint("m", i)
 			}
 
 			seen := map[string]bool{}
 			for range 16 {
-				seen[receive(t, begun)] = true
+				seen[testutil.Receive(t, "the handler's start", begun)] = true
 			}
 
 			require.Len(t, seen, 16, "at once")
@@ -97,9 +98,8 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 			}
 
 			broker.queue <- "last"
-			require.Equal(t, "last", receive(t, begun), "the others are duplicates")
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			require.Equal(t, "last", testutil.Receive(t, "the handler's start", begun), "the others are duplicates")
+			stop()
 			require.Empty(t, begun)
 			require.Equal(t, 16, broker.subscriptions)
 			require.True(t, b.handled(t, "billing", "last"))
@@ -124,14 +124,13 @@ func TestParallelWindow(t *testing.T) {
 	asked := make(chan int, 1)
 	b := newBench(t)
 	b.AddConsumerHandler("h", "in", router.Parallel(wide{in, asked}, 7), nothing)
-	require.Equal(t, 7, receive(t, asked))
+	require.Equal(t, 7, testutil.Receive(t, "the subscriber's limit", asked))
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	msg := message.NewMessage("m", []byte("{}"))
 	in <- msg
-	receive(t, msg.Acked())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the ack", msg.Acked())
+	stop()
 }
 
 // roomy is a subscriber that adapts its in-flight limit to the batch size.
@@ -153,20 +152,19 @@ func TestBatchWindow(t *testing.T) {
 	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
 
 	b.AddBatchHandler("default", "in", roomy{in, asked}, router.BatchConfig{}, batch)
-	require.Equal(t, 100, receive(t, asked))
+	require.Equal(t, 100, testutil.Receive(t, "the subscriber's limit", asked))
 
 	b.AddBatchHandler("configured", "in", router.Configure(roomy{in, asked}, router.SubscriberConfig{Consumer: "billing"}), router.BatchConfig{MaxMessages: 7}, batch)
-	require.Equal(t, 7, receive(t, asked))
+	require.Equal(t, 7, testutil.Receive(t, "the subscriber's limit", asked))
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	for range 2 {
 		msg := message.NewMessage("m", []byte("{}"))
 		in <- msg
-		receive(t, msg.Acked())
+		testutil.Receive(t, "the ack", msg.Acked())
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A14: startup rejects invalid uses of Parallel.

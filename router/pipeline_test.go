@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -27,11 +28,10 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	deadLetter := router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}
 	b := newBench(t, func(c *router.Config) { c.DeadLetter = deadLetter })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, handler)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
-	got := receive(t, layers)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	got := testutil.Receive(t, "the handler's call stack", layers)
+	stop()
 
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: b.inbox, Outbox: b.outbox, DeadLetterTopic: deadLetter.Topic, DeadLetterPublisher: deadLetter.Publisher,
@@ -47,7 +47,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 
 	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
 	require.NoError(t, err)
-	want := slices.DeleteFunc(receive(t, layers), func(file string) bool { return strings.HasPrefix(file, "chain.go:") }) // the router names consumers itself
+	want := slices.DeleteFunc(testutil.Receive(t, "the handler's call stack", layers), func(file string) bool { return strings.HasPrefix(file, "chain.go:") }) // the router names consumers itself
 	require.Contains(t, want[0], "settle.go:")
 	require.Contains(t, want[len(want)-1], "application.go:")
 	require.Equal(t, slices.Compact(want), got)

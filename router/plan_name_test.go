@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -64,7 +65,7 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 
 				var runs atomic.Int64
 				b.AddConsumerHandler(c.handler, c.topic, source, func(*message.Message) error { runs.Add(1); return nil })
-				b.start(t, t.Context())
+				testutil.Run(t, b)
 				require.True(t, b.log.Has("info", "Handler plan", "consumer="+c.want), b.log)
 
 				_, err = b.inbox.Pause(t.Context(), inbox.Pause{Name: c.want})
@@ -102,7 +103,7 @@ func TestB12_InboxSubscribersCanShareAConsumer(t *testing.T) {
 			b.AddConsumerHandler(handler, handler, stored, func(*message.Message) error { runs.Add(1); return nil })
 		}
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		acceptForBilling(t, b, "a")
 		time.Sleep(time.Minute)
 		require.EqualValues(t, 1, runs.Load())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -50,7 +51,7 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 						<-finish
 						return nil
 					})
-					b.start(t, t.Context())
+					testutil.Run(t, b)
 				}
 
 				for i := range 20 {
@@ -72,7 +73,7 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	b := pooledBench(t, openPool(t, 2), 0)
 	arrived := make(chan string, 3)
-	running := make(chan string, 3)
+	started := make(chan string, 3)
 	finish := make(chan struct{})
 
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -83,7 +84,7 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	})
 
 	handler := func(msg *message.Message) error {
-		running <- msg.UUID
+		started <- msg.UUID
 		<-finish
 		return nil
 	}
@@ -93,21 +94,22 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	ctx, shutDown := context.WithCancel(t.Context())
 	defer shutDown()
 
-	stopped := b.start(t, ctx)
+	running, err := testutil.Start(ctx, b)
+	require.NoError(t, err)
 	b.publish(t, "remote", "first")
-	require.Equal(t, "first", receive(t, running))
+	require.Equal(t, "first", testutil.Receive(t, "the handler's start", started))
 
 	b.publish(t, "remote", "second")
 	b.publish(t, "local", "third")
 
 	for range 3 {
-		receive(t, arrived)
+		testutil.Receive(t, "a message in the middleware", arrived)
 	}
 
 	shutDown()
 	close(finish)
-	require.NoError(t, stopped())
-	require.ElementsMatch(t, []string{"second", "third"}, []string{receive(t, running), receive(t, running)})
+	require.NoError(t, running.Wait())
+	require.ElementsMatch(t, []string{"second", "third"}, []string{testutil.Receive(t, "the handler's start", started), testutil.Receive(t, "the handler's start", started)})
 
 	failing, err := b.cfg.Inbox.(*inboxstore.Memory).Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -133,7 +135,7 @@ func timedBench(t *testing.T, size int, takes time.Duration, cfg router.Subscrib
 	done = &atomic.Int64{}
 	b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 	b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), takingTime(takes, done))
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	return b, b.cfg.Inbox.(*inboxstore.Memory), done
 }
 
@@ -205,7 +207,7 @@ func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMid
 			b.accept(t, "billing", fmt.Sprint("m", i))
 		}
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		time.Sleep(20 * time.Minute)
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
@@ -222,7 +224,7 @@ func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
 		defer close(finish)
 
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error { <-finish; return nil })
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		b.publish(t, "orders", "slow")
 
 		for range 6 {

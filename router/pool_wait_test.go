@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -44,7 +45,7 @@ func TestB14_HookDoesNotWaitBehindABacklog(t *testing.T) {
 			return middleware.Permanent(errPlanned)
 		})
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		b.publish(t, "orders", "m")
 		synctest.Wait()
 		b.queueReports(t, "r", 60)
@@ -68,7 +69,7 @@ func TestA24_OneSlowRunDoesNotPostponeLaterMessagesIndefinitely(t *testing.T) {
 			return takingTime(time.Millisecond, &done)(msg)
 		}).AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		b.publish(t, "orders", "hangs")
 		time.Sleep(time.Minute)
 
@@ -105,7 +106,7 @@ func TestA24_WaitOfABatchSpendsNoAttempt(t *testing.T) {
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9500*time.Millisecond, &reports))
 		b.addTimedBatch(router.BatchConfig{}, time.Second, &done)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		b.publish(t, "orders", "first")
 		time.Sleep(time.Minute)
 		b.queueReports(t, "r", 1)
@@ -126,7 +127,7 @@ func TestA24_CollectingABatchDoesNotMakeAMessageLate(t *testing.T) {
 		var done atomic.Int64
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.addTimedBatch(router.BatchConfig{Wait: 6 * time.Second}, 3*time.Second, &done)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		for i := range 2 {
 			b.publish(t, "orders", fmt.Sprint("m", i))
@@ -144,7 +145,7 @@ func TestA24_WaitOfASharedTransactionSpendsNoAttempt(t *testing.T) {
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9350*time.Millisecond, &reports))
 		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 20}), takingTime(200*time.Millisecond, &done))
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		for i := range 5 { // the last two share a transaction, which waits for the report
 			b.publish(t, "orders", fmt.Sprint("m", i))

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -39,7 +40,7 @@ func TestE12_DirectPublishErrorsAreSummarized(t *testing.T) {
 		b.AddHandler("h", "in", b.subscriber(), "out", publisher, func(msg *message.Message) ([]*message.Message, error) {
 			return []*message.Message{message.NewMessage("output-"+msg.UUID, nil)}, nil
 		})
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		for i := range messages {
 			b.publish(t, "in", strconv.Itoa(i))

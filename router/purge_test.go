@@ -2,6 +2,7 @@ package router_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -33,6 +35,16 @@ func (p *purgedOutbox) Purge(context.Context, outboxstore.PurgePolicy) (int64, e
 	return 0, nil
 }
 
+func (p *purgedOutbox) awaitPurges(t *testing.T, atLeast int64) {
+	t.Helper()
+	testutil.EventuallyNoError(t, "the purges of the outbox", func() error {
+		if got := p.purges.Load(); got < atLeast {
+			return fmt.Errorf("got %d, want at least %d", got, atLeast)
+		}
+		return nil
+	})
+}
+
 func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 	for _, subscriber := range []router.Switch{router.On, router.Auto} {
 		t.Run(subscriber.String(), func(t *testing.T) {
@@ -48,15 +60,15 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 			})
 
 			b.AddConsumerHandler("billing", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: subscriber}), nothing)
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 
 			if subscriber == router.On {
-				require.Eventually(t, func() bool { return inbox.purges.Load() > 0 }, wait, time.Millisecond)
+				testutil.Eventually(t, "a purge of the inbox", func() bool { return inbox.purges.Load() > 0 })
 			}
 
 			// The outbox is purged at the same interval.
 			target := outbox.purges.Load() + 2
-			require.Eventually(t, func() bool { return outbox.purges.Load() >= target }, wait, time.Millisecond)
+			outbox.awaitPurges(t, target)
 			require.Equal(t, subscriber == router.On, inbox.purges.Load() > 0)
 		})
 	}
@@ -79,6 +91,6 @@ func TestC11_LongInboxPurgeDoesNotDelayTheOutbox(t *testing.T) {
 		c.Retention.Every = time.Millisecond
 	})
 
-	b.start(t, t.Context())
-	require.Eventually(t, func() bool { return outbox.purges.Load() >= 3 }, wait, time.Millisecond)
+	testutil.Run(t, b)
+	outbox.awaitPurges(t, 3)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -61,18 +62,17 @@ func TestA4_RedeliveriesAreLookedUpFirst(t *testing.T) {
 			b := newBench(t, func(c *router.Config) { c.Inbox = countedInbox{c.Inbox.(*inboxstore.Memory), &begun} })
 			runs := 0
 			b.AddConsumerHandler("h", "in", test.wrap(knowing{in}), func(*message.Message) error { runs++; return nil })
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 
 			for _, again := range []string{"no", "yes"} {
 				msg := message.NewMessage("m", []byte("{}"))
 				msg.Metadata.Set("again", again)
 				msg.Metadata.Set("_watermill_amqp_redelivered", map[string]string{"yes": "true"}[again])
 				in <- msg
-				receive(t, msg.Acked())
+				testutil.Receive(t, "the ack", msg.Acked())
 			}
 
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			stop()
 			require.Equal(t, 1, runs)
 			require.Equal(t, test.want, begun.Load(), "rows that were tried to stage")
 		})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -16,11 +17,10 @@ func TestC6_RejectionLinesNameTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, func(c *router.Config) { c.Publisher = fake.Failing(outboxstore.Rejected(errPlanned)) })
 		b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "in", "1")
 		time.Sleep(3 * time.Minute)
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 
 		for _, event := range []string{"outbox_message_rejected", "outbox_rejections_exhausted"} {
 			require.True(t, b.log.Has("error", "event="+event, "MaxRejections"), b.log)

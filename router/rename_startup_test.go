@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -76,13 +77,12 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 			b.AddConsumerHandler(name, name, fake.Subscriber(in), handle)
 		}
 
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		for _, msg := range messages {
-			receive(t, msg.Acked())
+			testutil.Receive(t, "the ack", msg.Acked())
 		}
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
 	}
 

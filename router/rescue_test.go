@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // rescuingSubscriber offers a rescue. The test sends its messages.
@@ -50,7 +51,8 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 
-				stopped := b.start(t, ctx)
+				running, err := testutil.Start(ctx, b)
+				require.NoError(t, err)
 				began := time.Now()
 
 				if c.byClose {
@@ -65,14 +67,14 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 				for _, id := range []string{"a", "b"} {
 					msg := message.NewMessageWithContext(delivery.WithBrokerInfo(s.ctx, delivery.BrokerInfo{NearDeliveryLimit: true}), id, nil)
 					s.out <- msg
-					receive(t, msg.Acked())
+					testutil.Receive(t, "the ack", msg.Acked())
 				}
 
 				if c.finishes {
 					s.rescue.EndScan()
 				}
 
-				require.NoError(t, stopped())
+				require.NoError(t, running.Wait())
 				require.Equal(t, c.finishes, time.Since(began) < time.Second) // by the fake clock
 				require.Less(t, time.Since(began), b.cfg.CloseTimeout)
 			})

@@ -1,7 +1,6 @@
 package router_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -53,7 +52,7 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 			in := make(chan *message.Message)
 			b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: test.own}),
 				func(*message.Message) error { return test.err })
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 
 			for acked := false; !acked; {
 				msg := message.NewMessage("m", nil)
@@ -66,18 +65,11 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 				}
 			}
 
-			var rows []inboxstore.DeadRow
-			require.Eventually(t, func() bool {
-				var err error
-				rows, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-				require.NoError(t, err)
-				return len(rows) == 1
-			}, wait, time.Millisecond)
+			dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
 
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
-			assert.Equal(t, test.attempts, rows[0].Attempts)
-			assert.Contains(t, rows[0].LastError, test.err.Error())
+			stop()
+			assert.Equal(t, test.attempts, dead.Attempts)
+			assert.Contains(t, dead.LastError, test.err.Error())
 		})
 	}
 }
@@ -89,17 +81,16 @@ func TestB6_RetryAfter(t *testing.T) {
 	runs := newRuns("m", map[string]int{"m": 1})
 	runs.err = errors.Join(errPlanned, backoff.RetryAfter(1))
 	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), runs.handle)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	msg := message.NewMessage("m", nil)
 	began := time.Now()
 	in <- msg
-	receive(t, msg.Acked())
+	testutil.Receive(t, "the ack", msg.Acked())
 
-	receive(t, runs.done)
+	testutil.Receive(t, "the last message's success", runs.done)
 	assert.GreaterOrEqual(t, time.Since(began), time.Second)
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	assert.Equal(t, []string{"m", "m"}, runs.got(), "it was not tried in between")
 }
 
@@ -126,12 +117,10 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 			runs := newRuns("m", map[string]int{"m": 2})
 			runs.err = c.err
 			b.AddConsumerHandler("h", "in", c.change(b), runs.handle)
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			b.publish(t, "in", "m")
-			receive(t, runs.done)
-			require.NoError(t, b.Close())
-
-			require.NoError(t, stopped())
+			testutil.Receive(t, "the last message's success", runs.done)
+			stop()
 			assert.True(t, b.handled(t, "h", "m"))
 		})
 	}
@@ -141,17 +130,12 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(*message.Message) error {
 			return &backoff.RetryAfterError{Duration: math.MaxInt64}
 		})
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "in", "m")
 
-		require.Eventually(t, func() bool {
-			stored, err := b.inbox.Stored(t.Context(), "h")
-			require.NoError(t, err)
-			return stored.Waiting == 1
-		}, wait, time.Millisecond)
+		testutil.EventuallyEqual(t, "one waiting message", 1, func() int64 { return b.storedCounts(t, "h").Waiting })
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 	})
 }
 
@@ -162,22 +146,20 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 	})
 	b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}),
 		func(*message.Message) error { return errPlanned })
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "delivered")
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("accepted", nil)}})
 	require.NoError(t, err)
 
 	var dead []inboxstore.DeadRow
-	require.Eventually(t, func() bool {
-		dead, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
+	testutil.Eventually(t, "a dead message and the second attempt of the broker's message", func() bool {
+		dead = b.listDead(t)
 		return len(dead) > 0 && b.log.Has("debug", "tried again later", "message_uuid=delivered", "attempts=2")
-	}, wait, time.Millisecond)
+	}, testutil.Showing(b.log.String))
 
 	assert.False(t, b.log.Has("debug", "tried again later", "message_uuid=delivered", "next_try_in=0s"), b.log)
 	assert.True(t, b.log.Has("debug", "tried again later", "message_uuid=accepted", "next_try_in=0s"), b.log)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	require.Len(t, dead, 1)
 	assert.Equal(t, "accepted of orders after 5", fmt.Sprint(dead[0].Envelope.Message.UUID, " of ", dead[0].Envelope.Topic, " after ", dead[0].Attempts))
 }
@@ -273,9 +255,7 @@ func TestB6_DefaultPauses(t *testing.T) {
 			return nil
 		})
 
-		ended := make(chan error, 1)
-		go func() { ended <- r.Run(context.Background()) }()
-		testutil.AwaitRunning(t, r, ended)
+		stop := testutil.Run(t, r)
 		began := time.Now()
 
 		const messages = 1000
@@ -289,20 +269,19 @@ func TestB6_DefaultPauses(t *testing.T) {
 		}
 
 		assert.Less(t, time.Since(began), 2*time.Second, "nobody waits, by the test's own clock, but the tries within the process")
+
 		var rows []inboxstore.DeadRow
-		for len(rows) == 0 {
-			time.Sleep(time.Minute)
+		testutil.Eventually(t, "a dead message", func() bool {
 			rows, err = inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
-			require.Less(t, time.Since(began), 4*time.Hour)
-		}
+			return len(rows) > 0
+		}, testutil.Every(time.Minute), testutil.Within(4*time.Hour))
 
 		assert.InDelta(t, 2.6, time.Since(began).Hours(), 0.6)
 		assert.Equal(t, 7, rows[0].Attempts)
 		assert.Equal(t, 7*3, poison)
 		assert.Equal(t, messages-1, others)
 
-		require.NoError(t, r.Close())
-		require.NoError(t, <-ended)
+		stop()
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -95,7 +96,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 				b.AddConsumerHandler("h", "in", subscriber, runs.handle)
 			}
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			var sent []*message.Message
 			for _, id := range []string{"fails", "a", "b"} { // concurrent deliveries show that the subscription is unordered
 				msg := message.NewMessage(id, []byte("{}"))
@@ -104,13 +105,12 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 			}
 
 			for _, msg := range sent {
-				receive(t, msg.Acked())
+				testutil.Receive(t, "the ack", msg.Acked())
 			}
 
 			rows := b.log.Count("debug", "tried again later", "next_try_at")
-			receive(t, runs.done)
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			testutil.Receive(t, "the last message's success", runs.done)
+			stop()
 			assert.GreaterOrEqual(t, rows, 1, "a line says when the next try is")
 			assert.True(t, b.handled(t, "h", "fails"))
 			assert.Equal(t, "fails", runs.got()[len(runs.got())-1])
@@ -130,11 +130,9 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 			p := fake.NewPartition("a", "b", "c")
 			runs := newRuns("c", map[string]int{"a": 3})
 			b.AddConsumerHandler("h", "in", p, runs.handle)
-			stopped := b.start(t, t.Context())
-			receive(t, runs.done)
-			require.NoError(t, b.Close())
-
-			require.NoError(t, stopped())
+			stop := testutil.Run(t, b)
+			testutil.Receive(t, "the last message's success", runs.done)
+			stop()
 			assert.Equal(t, []string{"a", "a", "a", "a", "b", "c"}, runs.got())
 			assert.Equal(t, 3, p.Deliveries(), "tried again without another delivery, which the broker might count")
 		})
@@ -148,11 +146,9 @@ func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 	runs := newRuns("a", map[string]int{"a": 3})
 	runs.after = []string{"b", "c"}
 	b.AddConsumerHandler("h", "in", p, runs.handle)
-	stopped := b.start(t, t.Context())
-	receive(t, runs.done)
-	require.NoError(t, b.Close())
-
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	testutil.Receive(t, "the last message's success", runs.done)
+	stop()
 	assert.Equal(t, 3, p.Deliveries(), "each was acknowledged at once")
 }
 
@@ -162,18 +158,17 @@ func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	in := make(chan *message.Message)
 	runs := newRuns("b", map[string]int{"a": 1})
 	b.AddConsumerHandler("h", "in", fake.Subscriber(in), runs.handle)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	first := message.NewMessage("a", nil)
 	second := message.NewMessage("b", nil)
 
 	in <- first
-	require.Eventually(t, func() bool { return len(runs.got()) == 1 }, wait, time.Millisecond)
+	testutil.EventuallyEqual(t, "the first run", 1, func() int { return len(runs.got()) })
 
 	in <- second
-	receive(t, first.Acked())
-	receive(t, second.Acked())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the first message's ack", first.Acked())
+	testutil.Receive(t, "the second message's ack", second.Acked())
+	stop()
 
 	stored, err := b.inbox.Stored(t.Context(), "h")
 	require.NoError(t, err)
@@ -195,15 +190,14 @@ func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
 
 	for range 6 {
-		assert.Equal(t, "{}", receive(t, got))
+		assert.Equal(t, "{}", testutil.Receive(t, "a handled message", got))
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // B6: a message with an ordering key also stays unacked while the store is unavailable, because the broker might
@@ -218,22 +212,22 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 	in := make(chan *message.Message)
 	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "k" }}),
 		func(*message.Message) error { return nil })
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	msg := message.NewMessage("m", nil)
 	in <- msg
 
-	receive(t, msg.Acked())
+	testutil.Receive(t, "the ack", msg.Acked())
 	assert.EqualValues(t, 2, away.asked.Load())
 	assert.True(t, b.log.Has("error", "The message stays unacked while the lookup is retried", "message_uuid=m"), b.log)
 
 	away.asked.Store(0)
 	msg = message.NewMessage("n", nil)
 	in <- msg
-	require.Eventually(t, func() bool { return away.asked.Load() == 1 }, wait, time.Millisecond)
+	// The count is 1 only until the lookup is retried.
+	testutil.EventuallyEqual(t, "the failed lookup", 1, away.asked.Load, testutil.Every(time.Millisecond))
 
-	require.NoError(t, b.Close())
-	receive(t, msg.Nacked())
-	require.NoError(t, stopped())
+	stop()
+	testutil.Receive(t, "the nack", msg.Nacked())
 	assert.False(t, b.handled(t, "h", "n"), "an earlier message of its key may wait")
 }
 
@@ -259,10 +253,9 @@ func TestB6_OrderingKeyWaitsForItsFailedMessage(t *testing.T) {
 	b.AddConsumerHandler("h", "in", router.Configure(p, router.SubscriberConfig{
 		Retry: router.Retry{Aside: router.On}, OrderingKey: func(msg *message.Message) string { return msg.UUID[:1] },
 	}), runs.handle)
-	stopped := b.start(t, t.Context())
-	receive(t, runs.done)
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	testutil.Receive(t, "the last message's success", runs.done)
+	stop()
 
 	got := runs.got()
 	assert.Equal(t, []string{"x0", "x1", "x2"}, got[len(got)-3:], "%v", got)

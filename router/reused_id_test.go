@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -54,7 +55,7 @@ func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 	b.AddConsumerHandler("keyed", "a", router.Configure(broker, router.SubscriberConfig{
 		IdempotencyKey: func(*message.Message) (tenant, key string) { return "", "order" },
 	}), nothing)
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 
 	publish("1", "1")
 	require.False(t, b.log.Has("error"), b.log)
@@ -71,7 +72,7 @@ func TestReusedIDIsLoggedIfBothMessagesFail(t *testing.T) {
 	b := newBench(t, withInbox)
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, func(*message.Message) error { return errors.New("failed") })
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("1", "2")
 	assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused"), b.log)
 }
@@ -93,17 +94,17 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 				return nil
 			})
 
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 
 			publish("1", "2", "1", "2", "3")
-			require.Equal(t, "id 1", receive(t, handled))
+			require.Equal(t, "id 1", testutil.Receive(t, "a handled message", handled))
 
 			payloads, causes := deadLetters(t, db, 2)
 			require.ElementsMatch(t, []string{"2", "3"}, payloads)
 			require.Contains(t, causes[0], "Config.Strict rejects message_id_reused")
 
 			replayByNumber(t, store)
-			require.ElementsMatch(t, []string{"id 2", "id 3"}, []string{receive(t, handled), receive(t, handled)})
+			require.ElementsMatch(t, []string{"id 2", "id 3"}, []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)})
 			require.NoError(t, b.Close())
 			require.Empty(t, handled)
 		})
@@ -118,11 +119,11 @@ func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
 	_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 	require.NoError(t, err)
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("1", "2")
 	_, err = store.Resume(t.Context(), "billing")
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return b.log.Has("error", "event=message_dead_invalid") }, wait, 10*time.Millisecond)
+	b.awaitLog(t, "error", "event=message_dead_invalid")
 
 	require.NoError(t, b.Close())
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
@@ -145,7 +146,7 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 		return nil
 	})
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("broken")
 	deadLetters(t, db, 1)
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
@@ -156,10 +157,10 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 	_, err = store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
 
-	require.Eventually(t, func() bool {
+	testutil.Eventually(t, "the edited message to be processed", func() bool {
 		seen, _ := store.Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "id"})
 		return seen
-	}, wait, 10*time.Millisecond)
+	}, testutil.Showing(b.log.String))
 
 	publish("broken")
 	deadLetters(t, db, 0)
@@ -187,7 +188,7 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 				}
 			})
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		for _, payload := range []string{"other", "handled", "handled"} {
 			msg := message.NewMessage("id", []byte(payload))
@@ -221,17 +222,17 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	source := make(fake.Subscriber)
 	handled := make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	source <- message.NewMessageWithContext(delivery.WithBrokerInfo(t.Context(), delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
 	deadLetters(t, db, 1)
 
 	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
-	require.Equal(t, "1", receive(t, handled))
+	require.Equal(t, "1", testutil.Receive(t, "a handled message", handled))
 
 	duplicate := message.NewMessage("id", []byte("1"))
 	source <- duplicate
-	receive(t, duplicate.Acked())
+	testutil.Receive(t, "the duplicate's ack", duplicate.Acked())
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
@@ -248,9 +249,9 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 		return []*message.Message{copied}
 	}))
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	source <- message.NewMessage("id", []byte("1"))
-	require.Equal(t, "1", receive(t, handled))
+	require.Equal(t, "1", testutil.Receive(t, "a handled message", handled))
 
 	source <- message.NewMessageWithContext(delivery.WithBrokerInfo(t.Context(), delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
 	deadLetters(t, db, 1)
@@ -262,7 +263,7 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 		}
 	}
 
-	require.Equal(t, "2", receive(t, handled))
+	require.Equal(t, "2", testutil.Receive(t, "a handled message", handled))
 }
 
 // Another process has handled the ID, so this process cannot know which payload is the duplicate.
@@ -276,7 +277,7 @@ func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 	b := newBench(t, strict(), withInbox, tables)
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, nothing)
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("1", "2", "1")
 	require.NoError(t, b.Close())
 
@@ -309,7 +310,7 @@ func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
 		},
 	}), nothing)
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("1", "2")
 	deadLetters(t, db, 1)
 	erased, err := store.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
@@ -332,10 +333,10 @@ func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}),
 		func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("1", "2")
 	deadLetters(t, db, 1)
 
 	replayByNumber(t, store)
-	require.Equal(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
+	require.Equal(t, []string{"1", "2"}, []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -50,7 +51,7 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 					}
 				})
 
-				b.start(t, t.Context())
+				testutil.Run(t, b)
 				for _, topic := range []string{"orders.eu", "orders.us", "mail", "mail.bulk", "other"} {
 					b.appendRow(t, topic, topic, "")
 				}
@@ -90,7 +91,7 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 					cfg.Publisher = healthy
 				})
 
-				b.start(t, t.Context())
+				testutil.Run(t, b)
 				b.appendRow(t, "mail", "first", "shared")
 				b.appendRow(t, "orders", "second", "shared")
 
@@ -132,15 +133,14 @@ func TestC13_RoutesDrainConcurrently(t *testing.T) {
 			cfg.Forwarder.DrainTimeout = 5 * time.Second
 		})
 
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		for _, topic := range []string{"a", "b", "c"} {
 			b.appendRow(t, topic, topic, "")
 		}
 
 		synctest.Wait()
 		start := time.Now()
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		require.Less(t, time.Since(start), 10*time.Second)
 
 		stats, err := b.outbox.Stats(t.Context())
@@ -252,14 +252,14 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 					add = b.Router.Router.AddHandler
 				}
 				if how == "late" {
-					b.start(t, t.Context())
+					testutil.Run(t, b)
 				}
 
 				add("handler", "in", b.subscriber(), c.topic, c.publisher, message.PassthroughHandler)
 				if how == "late" {
 					require.NoError(t, b.RunHandlers(t.Context()))
 				} else {
-					b.start(t, t.Context())
+					testutil.Run(t, b)
 				}
 
 				require.Equal(t, c.unused, b.log.Has("error", "event=handler_publisher_unused"), b.log.String())

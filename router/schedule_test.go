@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -58,17 +59,16 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 			return errors.New("declined \xff")
 		})
 
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 		b.publish(t, "in", "order")
-		letter := receive(t, letters)
+		letter := testutil.Receive(t, "the dead letter", letters)
 		assert.EqualValues(t, 3, runs.Load())
 		assert.Equal(t, "{}", string(letter.Payload))
 		assert.Subset(t, letter.Metadata, message.Metadata{"consumer": "h", "original_id": "order", "error": "declined ?"})
 
 		b.publish(t, "in", "invalid\x00")
-		assert.NotEmpty(t, receive(t, letters).Metadata["error"])
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		assert.NotEmpty(t, testutil.Receive(t, "the dead letter", letters).Metadata["error"])
+		stop()
 		assert.Empty(t, letters)
 		assert.NotContains(t, b.log.String(), "retry_schedule_shortened")
 	})
@@ -95,13 +95,12 @@ func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
 				subscriber, err := inboxstore.NewSubscriber(b.inbox, test.own)
 				require.NoError(t, err)
 				b.AddConsumerHandler("h", "in", subscriber, func(*message.Message) error { return errPlanned })
-				stopped := b.start(t, t.Context())
+				stop := testutil.Run(t, b)
 				_, err = b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil)}})
 				require.NoError(t, err)
 
 				time.Sleep(5 * time.Minute)
-				require.NoError(t, b.Close())
-				require.NoError(t, stopped())
+				stop()
 				dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 				require.NoError(t, err)
 				assert.Len(t, dead, test.dead)
@@ -119,9 +118,8 @@ func TestB6_ShortenedScheduleOfAThrottledHandler(t *testing.T) {
 	require.NoError(t, err)
 
 	b.AddConsumerHandler("h", "in", subscriber, nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 	assert.True(t, b.log.Has("error", "event=retry_schedule_shortened", "setting=Config.Accepted.MaxRetry"), b.log)
 	assert.True(t, b.log.Has("info", "event=handler_plan", "backoff=[1s 2s 4s 8s]", "max_attempts=5"), b.log)
 }

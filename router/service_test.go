@@ -3,7 +3,6 @@ package router_test
 import (
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jmoiron/sqlx"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -36,16 +36,15 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 		var runs atomic.Int64
 		in := make(chan *message.Message)
 		b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { runs.Add(1); return nil })
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 
 		for _, id := range ids {
 			msg := message.NewMessage(id, nil)
 			in <- msg
-			receive(t, msg.Acked())
+			testutil.Receive(t, "the ack", msg.Acked())
 		}
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 		return runs.Load()
 	}
 
@@ -79,13 +78,12 @@ func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 	})
 	in := make(chan *message.Message)
 	b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { return nil })
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 
 	in <- message.NewMessage("a", nil)
-	require.Eventually(t, func() bool { return b.log.Has("error", "Handler failed", "copied.SetContext(msg.Context())") }, wait, time.Millisecond, b.log)
+	b.awaitLog(t, "error", "Handler failed", "copied.SetContext(msg.Context())")
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 func openSQLite(t *testing.T) *sqlx.DB {

@@ -61,7 +61,7 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 		}
 	}()
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	sent := append([]*message.Message{message.NewMessage("first", []byte("{}"))}, all...)
 	for _, msg := range sent {
 		in <- msg
@@ -70,12 +70,11 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 
 	close(free)
 	for _, msg := range sent {
-		receive(t, msg.Acked())
+		testutil.Receive(t, "the ack", msg.Acked())
 	}
 
 	time.Sleep(time.Minute) // let the forwarder publish
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	synctest.Wait()
 
 	return b, published
@@ -175,20 +174,14 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			require.NoError(t, err)
 			in = make(chan *message.Message)
 			r.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 100}), handler)
-			ran := make(chan error, 1)
-			go func() { ran <- r.Run(t.Context()) }()
-			testutil.AwaitRunning(t, r, ran)
 
-			return in, func() {
-				require.NoError(t, r.Close())
-				require.NoError(t, <-ran)
-			}
+			return in, testutil.Run(t, r)
 		}
 
 		in, stop := start()
 		bad := message.NewMessage("bad", []byte("{}"))
 		in <- bad
-		receive(t, bad.Acked()) // the message waits in the inbox for its retry
+		testutil.Receive(t, "the failed message's ack", bad.Acked()) // the message waits in the inbox for its retry
 		stop()
 
 		in, stop = start()
@@ -204,7 +197,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 		close(free)
 
 		for _, msg := range sent {
-			receive(t, msg.Acked())
+			testutil.Receive(t, "the ack", msg.Acked())
 		}
 
 		stop()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -89,7 +90,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 
 		out, err := b.broker.Subscribe(t.Context(), "out")
 		require.NoError(t, err)
-		stopped := b.start(t, t.Context())
+		stop := testutil.Run(t, b)
 
 		var sent []*message.Message
 		for _, id := range []string{"first", "a", "b", "wrong", "c", "a"} {
@@ -101,18 +102,17 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 
 		close(free)
 		for _, msg := range sent {
-			receive(t, msg.Acked())
+			testutil.Receive(t, "the ack", msg.Acked())
 		}
 
 		got := map[string]string{}
 		for range 4 {
-			msg := receive(t, out)
+			msg := testutil.Receive(t, "a forwarded message", out)
 			got[msg.UUID] = strings.Split(msg.Metadata.Get("traceparent"), "-")[1]
 			msg.Ack()
 		}
 
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop()
 
 		want := map[string]string{}
 		for _, id := range []string{"first", "a", "b", "c"} {
@@ -176,7 +176,7 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 	})
 
 	free := make(chan bool)
-	again := make(chan bool)
+	again := make(chan struct{})
 	b.AddConsumerHandler("h", "in", router.Configure(knowing{in}, router.SubscriberConfig{Batch: 10}), func(msg *message.Message) error {
 		switch msg.UUID {
 		case "first":
@@ -187,19 +187,18 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	first := message.NewMessage("first", []byte("{}"))
 	other := message.NewMessage("again", []byte("{}"))
 	other.Metadata.Set("again", "yes")
 	in <- first
-	receive(t, entered)
+	testutil.Receive(t, "a message in the middleware", entered)
 	in <- other
-	receive(t, again) // although the first one is still being handled
-	receive(t, other.Acked())
+	testutil.Receive(t, "the run of the redelivery", again) // although the first one is still being handled
+	testutil.Receive(t, "the redelivery's ack", other.Acked())
 	close(free)
-	receive(t, first.Acked())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	testutil.Receive(t, "the first message's ack", first.Acked())
+	stop()
 }
 
 // Startup logs the handlers that could benefit from shared transactions and have not set Batch.
@@ -212,10 +211,8 @@ func TestStartSaysWhoseMessagesCouldShare(t *testing.T) {
 	b.AddConsumerHandler("does", "in", router.Configure(parallel(), router.SubscriberConfig{Batch: 2}), nothing)
 	b.AddConsumerHandler("leased", "in", router.Configure(parallel(), router.SubscriberConfig{Mode: router.Leased}), nothing)
 	b.AddConsumerHandler("one by one", "in", b.subscriber(), nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 	require.Equal(t, 1, b.log.Count("debug", "Messages could share transactions"))
 	require.True(t, b.log.Has("debug", "Messages could share transactions", "consumers=could, could2"), b.log)
 }

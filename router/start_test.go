@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -49,10 +50,9 @@ func TestA14_HandlerThatNeedsWhatTheRouterLacks(t *testing.T) {
 func TestA10_OutboxWithoutAForwarderIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Publisher = nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	require.Equal(t, 1, b.log.Count("error", "router has no Publisher for the outbox"))
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A10: a publish topic without an outbox or publisher only logs a warning, because the handler may never return messages.
@@ -63,11 +63,10 @@ func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
 	})
 
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	require.Equal(t, 1, b.log.Count("error", "handler has publish topic but no outbox", "consumer=h"))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 // A14, A20: Close does not wait for an unresponsive database during startup.
@@ -83,9 +82,9 @@ func TestA14_A20_CloseWhileTheDatabaseIsSilent(t *testing.T) {
 
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(context.WithoutCancel(t.Context())) }()
-	receive(t, asked)
+	testutil.Receive(t, "the ping", asked)
 	require.NoError(t, b.Close())
-	require.ErrorIs(t, receive(t, ended), context.Canceled)
+	require.ErrorIs(t, testutil.Receive(t, "the result of Run", ended), context.Canceled)
 }
 
 // deaf is a database that does not answer.

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -68,11 +69,10 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 				in := make(chan *message.Message)
 				msg := message.NewMessage("m", nil)
 				b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(*message.Message) error { runs++; return nil })
-				stopped := b.start(t, t.Context())
+				stop := testutil.Run(t, b)
 				in <- msg
-				receive(t, msg.Acked())
-				require.NoError(t, b.Close())
-				require.NoError(t, stopped())
+				testutil.Receive(t, "the ack", msg.Acked())
+				stop()
 			}
 
 			warned := b.log.Has("error", "WARNING: the inbox store cannot look up former consumer names", "Unwrap")
@@ -112,9 +112,8 @@ func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
 	for warnings, d := range []dialect.Dialect{dialect.SQLite, custom} {
 		b := newBench(t, func(c *router.Config) { *c = router.Config{Inbox: inboxstore.New(uow.New(uow.SQLX(db), d))} })
 		b.AddConsumerHandler("h", "in", &partitioned{name: "nats.Subscriber"}, nothing)
-		stopped := b.start(t, t.Context())
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop := testutil.Run(t, b)
+		stop()
 		assert.Equal(t, warnings, b.log.Count("error", "WARNING: the dialect cannot store failed messages", "retry.sql"), b.log)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -18,9 +19,8 @@ import (
 // requireStartup starts and stops the router.
 func (b *bench) requireStartup(t *testing.T) {
 	t.Helper()
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 }
 
 func TestA27_StrictStartsWithoutEvidence(t *testing.T) {

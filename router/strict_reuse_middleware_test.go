@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -49,7 +50,7 @@ func TestStrictSkipsAnEditedDuplicateWithAChangedID(t *testing.T) {
 	s.middlewareFails.Store(false)
 	second := s.requireDead(2)[1].Seq
 	s.send("b", "2")
-	require.Equal(t, "b2", receive(t, s.handled))
+	require.Equal(t, "b2", testutil.Receive(t, "a handled message", s.handled))
 
 	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
@@ -94,7 +95,7 @@ func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 			}
 		}, idFromOrder)
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		sent := map[string]*message.Message{}
 		for _, payload := range order {
 			msg := message.NewMessage("id", []byte(payload))

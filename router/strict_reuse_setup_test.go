@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -72,7 +74,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 		})
 
 		h.AddMiddleware(s.inner...)
-		s.start(t, t.Context())
+		testutil.Run(t, s)
 	}
 
 	s.restart()
@@ -97,7 +99,7 @@ func (s *reuseService) send(payload, order string) {
 	msg := message.NewMessage("id", []byte(payload))
 	msg.Metadata.Set("order", order)
 	s.source <- msg
-	receive(s.t, msg.Acked())
+	testutil.Receive(s.t, "the ack", msg.Acked())
 }
 
 // sendDead sends a message that fails both of its attempts.
@@ -119,11 +121,19 @@ func (s *reuseService) retryFirst() {
 func (s *reuseService) apply(command func(context.Context, ...int64) (inboxstore.Changed, error), seq int64) {
 	_, err := command(s.t.Context(), seq)
 	require.NoError(s.t, err)
-	require.Eventually(s.t, func() bool {
+
+	testutil.EventuallyNoError(s.t, "the end of the due deliveries", func() error {
+		const countDue = `SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`
 		var due int
-		err := s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro()).Scan(&due)
-		return err == nil && due == 0 && s.open.Load() == 0
-	}, wait, time.Millisecond)
+		if err := s.db.QueryRow(countDue, time.Now().Add(time.Minute).UnixMicro()).Scan(&due); err != nil {
+			return err
+		}
+
+		if open := s.open.Load(); due != 0 || open != 0 {
+			return fmt.Errorf("%d messages are due, and %d deliveries are open", due, open)
+		}
+		return nil
+	})
 }
 
 func (s *reuseService) requireDead(n int) []inboxstore.DeadRow {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -22,7 +23,7 @@ func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Strict = false })
 	s.sendDead("a", "")
 	s.send("b", "")
-	require.Equal(t, "b", receive(t, s.handled))
+	require.Equal(t, "b", testutil.Receive(t, "a handled message", s.handled))
 	require.Equal(t, 1, s.log.Count("error", "event=message_id_reused"), s.log)
 }
 
@@ -40,7 +41,7 @@ func TestStrictKeepsASupersededMessage(t *testing.T) {
 			s := newReuseService(t, c.cfg)
 			s.sendDead("a", "1")
 			s.send(c.second, "2")
-			require.Equal(t, c.second+"2", receive(t, s.handled))
+			require.Equal(t, c.second+"2", testutil.Receive(t, "a handled message", s.handled))
 			require.Contains(t, s.requireDead(1)[0].LastError, "message_id_reused")
 
 			s.restart()
@@ -50,7 +51,7 @@ func TestStrictKeepsASupersededMessage(t *testing.T) {
 			s.handlerFails.Store(false)
 
 			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-			require.Equal(t, "a1", receive(t, s.handled))
+			require.Equal(t, "a1", testutil.Receive(t, "a handled message", s.handled))
 
 			s.send("a", "1")
 			s.requireDead(0)
@@ -65,7 +66,7 @@ func TestStrictRunsTheRedeliveryOfTheFirstPayload(t *testing.T) {
 	s.sendDead("a", "")
 	s.sendDead("b", "")
 	s.send("a", "")
-	require.Equal(t, "a", receive(t, s.handled))
+	require.Equal(t, "a", testutil.Receive(t, "a handled message", s.handled))
 	s.requireDead(1)
 }
 
@@ -82,7 +83,7 @@ func TestStrictKeepsTwoDeadPayloadsAcrossRestarts(t *testing.T) {
 			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 		}
 
-		require.ElementsMatch(t, []string{"a", "b"}, []string{receive(t, s.handled), receive(t, s.handled)})
+		require.ElementsMatch(t, []string{"a", "b"}, []string{testutil.Receive(t, "a handled message", s.handled), testutil.Receive(t, "a handled message", s.handled)})
 	}
 }
 
@@ -103,7 +104,7 @@ func TestStrictKeepsAnEditedSecondPayload(t *testing.T) {
 	}, s.requireDead(1)[0].Seq)
 
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-	require.Equal(t, []string{"a", "c"}, []string{receive(t, s.handled), receive(t, s.handled)})
+	require.Equal(t, []string{"a", "c"}, []string{testutil.Receive(t, "a handled message", s.handled), testutil.Receive(t, "a handled message", s.handled)})
 }
 
 func TestDeadPayloadsWithOneIdempotencyKeyAreNoReuse(t *testing.T) {
@@ -112,7 +113,7 @@ func TestDeadPayloadsWithOneIdempotencyKeyAreNoReuse(t *testing.T) {
 	s.sendDead("b", "")
 	s.restart()
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-	require.Equal(t, "b", receive(t, s.handled))
+	require.Equal(t, "b", testutil.Receive(t, "a handled message", s.handled))
 	require.False(t, s.log.Has("error", "message_id_reused"), s.log)
 }
 
@@ -126,7 +127,7 @@ func TestRetryWithoutItsTransportTenantIsNoReuse(t *testing.T) {
 	send := func() {
 		msg := message.NewMessageWithContext(context.WithValue(t.Context(), tenantKey{}, "acme"), "id", nil)
 		s.source <- msg
-		receive(t, msg.Acked())
+		testutil.Receive(t, "the ack", msg.Acked())
 	}
 
 	s.handlerFails.Store(true)
@@ -165,7 +166,7 @@ func TestStrictKeepsASupersededMessageInMemory(t *testing.T) {
 	b := newBench(t, strict(), withInbox)
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, failBroken)
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("broken", "valid")
 	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -196,7 +197,7 @@ func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 				}
 			})
 
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 			for _, payload := range order {
 				source <- message.NewMessage("id", []byte(payload))
 				synctest.Wait()
@@ -233,11 +234,11 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 				return err
 			})
 
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 			for _, payload := range []string{first, "erase"} {
 				msg := message.NewMessage("id", []byte(payload))
 				source <- msg
-				receive(t, msg.Acked())
+				testutil.Receive(t, "the ack", msg.Acked())
 			}
 
 			var rows int
@@ -317,7 +318,7 @@ func TestStrictSkipsTheDuplicateOfAnEditedMessage(t *testing.T) {
 	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("fixed"), By: "operator"})
 	}, s.requireDead(2)[1].Seq)
-	require.Equal(t, "fixed2", receive(t, s.handled))
+	require.Equal(t, "fixed2", testutil.Receive(t, "a handled message", s.handled))
 
 	require.NoError(t, s.Close())
 	s.requireDead(0)
@@ -334,7 +335,7 @@ func TestStrictDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {
 		return err
 	})
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	publish("broken", "valid")
 	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
@@ -38,13 +39,13 @@ func TestA27_SubscriberAcceptsOnlyItsOwnWarning(t *testing.T) {
 			require.NotRegexp(t, `consumer="(report|embedded)"`, err.Error())
 
 			b = prepare()
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 			handled := make(chan bool, 1)
 			b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), accepting(cfg, event)), func(*message.Message) error { handled <- true; return nil })
 			require.NoError(t, b.RunHandlers(t.Context()))
 			b.publish(t, "b", "1")
 
-			receive(t, handled)
+			testutil.Receive(t, "a handled message", handled)
 			require.Equal(t, 3, b.log.Count("info", "event="+event, "accepted=true"), b.log)
 			require.False(t, b.log.Has("error"), b.log)
 
@@ -89,11 +90,11 @@ func TestSubscriberAcceptsAWarningAboutItsDeliveries(t *testing.T) {
 				}).AddMiddleware(record, misbehave)
 			}
 
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 			b.publish(t, "accepts", "1")
-			require.NoError(t, receive(t, results["accepts"]))
+			require.NoError(t, testutil.Receive(t, "the result of the delivery", results["accepts"]))
 			b.publish(t, "payment", "2")
-			require.ErrorContains(t, receive(t, results["payment"]), "Config.Strict rejects "+event)
+			require.ErrorContains(t, testutil.Receive(t, "the result of the delivery", results["payment"]), "Config.Strict rejects "+event)
 		})
 	}
 }
@@ -146,8 +147,8 @@ func TestSubscriberAcceptsAWarningInsideAWrapper(t *testing.T) {
 	handled := make(chan bool, 1)
 	cfg := router.SubscriberConfig{Ordered: router.Off, AcceptWarnings: []string{"subscriber_discards_nacks"}}
 	b.AddConsumerHandler("report", "a", wrapped{router.Configure(discardsNacks{b.broker}, cfg)}, func(*message.Message) error { handled <- true; return nil })
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	require.True(t, b.log.Has("info", "event=subscriber_discards_nacks", "accepted=true"), b.log)
 	b.publish(t, "a", "1")
-	receive(t, handled)
+	testutil.Receive(t, "a handled message", handled)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -94,7 +95,7 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 			require.ErrorContains(t, err, part)
 		}
 
-		receive(t, msg.Nacked())
+		testutil.Receive(t, "the nack", msg.Nacked())
 		require.Zero(t, publisher.Count())
 	}
 }
@@ -117,18 +118,18 @@ func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {
 	handled := make(chan string, 2)
 	handle := func(msg *message.Message) error { handled <- msg.UUID; return nil }
 	b.AddConsumerHandler("first", "a", b.subscriber(), handle)
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 
 	unsafe := b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), attemptsAlone), handle)
 	require.ErrorContains(t, b.RunHandlers(t.Context()), "max_attempts_without_pauses")
 
-	receive(t, unsafe.Stopped())
+	testutil.Receive(t, "the handler to stop", unsafe.Stopped())
 	b.AddConsumerHandler("late", "b", b.subscriber(), handle)
 	require.NoError(t, b.RunHandlers(t.Context()))
 	b.publish(t, "a", "1")
 
 	b.publish(t, "b", "2")
-	require.ElementsMatch(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
+	require.ElementsMatch(t, []string{"1", "2"}, []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)})
 }
 
 // A GoChannel blocks Subscribe while a Publish call waits for its ack.
@@ -148,18 +149,15 @@ func TestStrictStartsWhileAGoChannelWaitsForAnAck(t *testing.T) {
 
 	b.AddConsumerHandler("first", "a", broker, nothing)
 	b.AddConsumerHandler("second", "a", broker, nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 }
 
 func TestAcceptWarnings(t *testing.T) {
 	b := newBench(t, strict(" Max_Attempts_Without_Pauses "))
 	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), attemptsAlone), nothing)
-	stopped := b.start(t, t.Context())
-	require.NoError(t, b.Close())
-
-	require.NoError(t, stopped())
+	stop := testutil.Run(t, b)
+	stop()
 	assert.True(t, b.log.Has("info", "event=max_attempts_without_pauses", "accepted=true"), b.log)
 	assert.False(t, b.log.Has("error"), b.log)
 
@@ -174,7 +172,7 @@ func TestStartupEndsWithItsWarnings(t *testing.T) {
 	for i, cfg := range []router.SubscriberConfig{attemptsAlone, withoutInbox, attemptsAlone, {}} {
 		b.AddConsumerHandler(fmt.Sprint(i), "a", router.Configure(b.subscriber(), cfg), nothing)
 	}
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	assert.Equal(t, 2, b.log.Count("error", "event=max_attempts_without_pauses"), b.log)
 	assert.Equal(t, 1, b.log.Count("error", "event=startup_warnings", "events=inbox_off_for_broker, max_attempts_without_pauses"), b.log)
 }
@@ -212,9 +210,8 @@ func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
 		service(router.SubscriberConfig{}, strict("backlog_under_former_name", "service_has_unprefixed_rows")),
 		service(router.SubscriberConfig{}, strict(), func(c *router.Config) { c.NewService = true }),
 	} {
-		stopped := b.start(t, t.Context())
-		require.NoError(t, b.Close())
-		require.NoError(t, stopped())
+		stop := testutil.Run(t, b)
+		stop()
 	}
 }
 
@@ -265,14 +262,14 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 		return nil
 	})
 
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	b.publish(t, "a", "changed")
 	payloads, causes := deadLetters(t, db, 1)
 	assert.Equal(t, []string{"{}"}, payloads)
 	assert.Contains(t, causes[0], "Config.Strict rejects middleware_changes_message_id")
 
 	b.publish(t, "a", "unchanged")
-	assert.Equal(t, "unchanged", receive(t, handled))
+	assert.Equal(t, "unchanged", testutil.Receive(t, "a handled message", handled))
 }
 
 func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
@@ -303,7 +300,7 @@ func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 		return nil
 	})
 
-	b.start(t, t.Context())
-	assert.False(t, receive(t, stored), "the retry came from the inbox")
+	testutil.Run(t, b)
+	assert.False(t, testutil.Receive(t, "the retry", stored), "the retry came from the inbox")
 	assert.Equal(t, 1, b.log.Count("error", "event=ordering_unknown", "stays unacked"), b.log)
 }

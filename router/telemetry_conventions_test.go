@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -138,7 +139,7 @@ func TestC12_SpansFollowTheMessagingConventions(t *testing.T) {
 			return nil
 		})
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		b.appendTraced(t, "ok", "fails", "invalid", "slow", "panics", "exits", "rejected")
 		time.Sleep(time.Minute) // on the fake clock
 	})

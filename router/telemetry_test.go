@@ -2,9 +2,9 @@ package router_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
@@ -15,6 +15,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -37,7 +38,7 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 		return nil
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	ctx, producer := provider.Tracer("test").Start(t.Context(), "place order")
 	msg := message.NewMessageWithContext(ctx, "m", nil)
 	require.NoError(t, b.cfg.UnitOfWork.Do(ctx, func(ctx context.Context) error {
@@ -46,16 +47,20 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 	}))
 
 	producer.End()
-	require.Equal(t, "m", receive(t, handled))
+	require.Equal(t, "m", testutil.Receive(t, "a handled message", handled))
 
 	for _, name := range []string{
 		"watermill_inbox.outbox.depth", "watermill_inbox.outbox.oldest_age", "watermill_inbox.stored.depth", "watermill_inbox.stored.oldest_age",
 	} {
-		require.Eventually(t, func() bool { return slices.Contains(metricNames(t, reader), name) }, wait, 10*time.Millisecond, name)
+		testutil.EventuallyNoError(t, "the gauge "+name, func() error {
+			if names := metricNames(t, reader); !slices.Contains(names, name) {
+				return fmt.Errorf("the metrics are %v", names)
+			}
+			return nil
+		})
 	}
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 
 	parents := map[string]string{}
 	for _, span := range spans.Ended() {

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/watermill-nats/pkg/nats"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/watermill-redisstream/pkg/redisstream"
 	wmsql "github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/watermill-sql/pkg/sql"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
@@ -41,7 +42,7 @@ func TestA22_ChangedTransportIsReported(t *testing.T) {
 			rejecting := newBench(t, publisher, strict())
 			b.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
 			rejecting.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
-			b.start(t, t.Context())
+			testutil.Run(t, b)
 
 			err := rejecting.failedStartup(t)
 			for _, want := range append(c.want, "dependency_unreadable") {
@@ -72,7 +73,7 @@ func TestA16_UnreadableIsolationIsSerializable(t *testing.T) {
 	b := newBench(t)
 	cfg := router.SubscriberConfig{Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }}
 	b.AddConsumerHandler("billing", "orders", router.Configure(&wmsql.Subscriber{Subscriber: &partitioned{}}, cfg), nothing)
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	require.True(t, b.log.Has("info", "isolation=Serializable"), b.log)
 }
 
@@ -102,13 +103,14 @@ func TestA16_ChangedTransactionStopsItsHandler(t *testing.T) {
 			return nil
 		})
 
-		stopped := b.start(t, t.Context())
+		running, err := testutil.Start(t.Context(), b)
+		require.NoError(t, err)
 		msg := message.NewMessage("m1", nil)
 		source <- msg
-		receive(t, msg.Nacked())
+		testutil.Receive(t, "the nack", msg.Nacked())
 
 		require.NoError(t, b.Close())
-		require.ErrorContains(t, stopped(), want)
+		require.ErrorContains(t, running.Wait(), want)
 		require.True(t, b.log.Has("error", "event=dependency_unreadable"), b.log)
 		require.False(t, b.handled(t, "billing", "m1"))
 	}

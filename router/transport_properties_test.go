@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/application/kafka"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/application/nats"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
@@ -67,7 +68,7 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 			return err
 		})
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 
 		for queue := []string{"m1", "m2"}; len(queue) > 0; {
 			msg := message.NewMessage(queue[0], nil)
@@ -82,7 +83,7 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 		}
 
 		time.Sleep(2 * time.Minute)
-		order = []string{receive(t, handled), receive(t, handled)}
+		order = []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)}
 	})
 
 	return b, order, nacks
@@ -137,7 +138,7 @@ func TestA25_StatedPingReplacesTheMethod(t *testing.T) {
 	for _, state := range statements {
 		b := newBench(t)
 		b.AddConsumerHandler("billing", "orders", state(newPingedBroker(), transport.Properties{Ping: func(context.Context) error { return errBrokerDown }}), nothing)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		require.ErrorContains(t, b.Ready(t.Context()), errBrokerDown.Error())
 	}
 }
@@ -180,11 +181,11 @@ func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
 		}
 
 		b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), transport.Properties{Nack: transport.NackDiscards}), nothing)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		require.NoError(t, b.Close())
 
 		for _, msg := range sent {
-			receive(t, msg.Acked())
+			testutil.Receive(t, "the ack", msg.Acked())
 		}
 	}
 }
@@ -216,7 +217,7 @@ func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
 	} {
 		b := newBench(t)
 		b.AddConsumerHandler("billing", "orders", subscriber, nothing)
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		require.True(t, b.log.Has("info", want) || b.log.Has("error", want), "%s: %s", want, b.log)
 	}
 }
@@ -231,7 +232,7 @@ func TestA22_WrapperOverridesAnInheritedOrdering(t *testing.T) {
 	require.NoError(t, err)
 	b.AddConsumerHandler("billing", "orders", orderedInbox{s}, nothing)
 	b.AddConsumerHandler("refunding", "refunds", struct{ *inboxstore.Subscriber }{s}, nothing)
-	b.start(t, t.Context())
+	testutil.Run(t, b)
 	require.True(t, b.log.Has("info", "topic=orders", "ordering=ordered"), b.log)
 	require.True(t, b.log.Has("info", "topic=refunds", "ordering=unordered"), b.log)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -176,7 +177,7 @@ func TestB13_NackRespectsTheHoldLimit(t *testing.T) {
 				n := &nacker{nacks: 10}
 				broker := &timedBroker{Subscriber: make(chan *message.Message)}
 				b.AddConsumerHandler("h", "in", router.Configure(broker, own), func(msg *message.Message) error { n.nack(msg); return nil })
-				b.start(t, t.Context())
+				testutil.Run(t, b)
 				broker.deliverUntilAcked("a1")
 				n.requireBackoff(t, time.Second)
 				require.Equal(t, 5*time.Second, broker.longest)
@@ -299,7 +300,7 @@ func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 			return nil
 		})
 
-		b.start(t, t.Context())
+		testutil.Run(t, b)
 		time.Sleep(time.Hour)
 		require.Zero(t, broker.discarded.Load())
 
@@ -365,10 +366,9 @@ func TestA20_ShutdownDiscardsNoMessage(t *testing.T) {
 					return nil
 				})
 
-				stopped := b.start(t, t.Context())
+				stop := testutil.Run(t, b)
 				time.Sleep(time.Second / 2)
-				require.NoError(t, b.Close())
-				require.NoError(t, stopped())
+				stop()
 
 				stored, err := b.inbox.Stored(t.Context(), "h")
 				require.NoError(t, err)
@@ -445,7 +445,7 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 					return nil
 				})
 
-				b.start(t, t.Context())
+				testutil.Run(t, b)
 				time.Sleep(10 * time.Minute)
 
 				mu.Lock()

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -155,10 +156,9 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 				}).AddMiddleware(test.single...)
 			}
 
-			stopped := b.start(t, t.Context())
+			stop := testutil.Run(t, b)
 			assert.Equal(t, test.acked, deliverThrice(t, in, "1", "order"))
-			require.NoError(t, b.Close())
-			require.NoError(t, stopped())
+			stop()
 			assert.EqualValues(t, test.commits, commits.Load())
 			assert.Equal(t, !test.quiet, b.log.Has("error", "event=publish_topic_without_outbox"), b.log)
 			assert.True(t, test.err == "" || b.log.Has("error", test.err, "EnableOutbox"), b.log)
@@ -180,13 +180,12 @@ func TestA10_UnpublishableOutputFailsOnlyItsMessage(t *testing.T) {
 
 	in := make(fake.Subscription)
 	b.AddHandler("h", "in", in, "out", nil, returnsMessage).AddMiddleware(consumesOutput("known"))
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	assert.False(t, deliverThrice(t, in, "1", "unknown"))
 	assert.True(t, deliverThrice(t, in, "1", "known"))
 	assert.True(t, deliverThrice(t, in, "2", "known"))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 }
 
 func TestA10_BatchOutputWithoutOutboxRollsBack(t *testing.T) {
@@ -200,10 +199,9 @@ func TestA10_BatchOutputWithoutOutboxRollsBack(t *testing.T) {
 		return all, uow.AfterCommit(ctx, func() { t.Error("the batch has committed") })
 	})
 
-	stopped := b.start(t, t.Context())
+	stop := testutil.Run(t, b)
 	assert.False(t, deliverThrice(t, in, "1", "order"))
 
-	require.NoError(t, b.Close())
-	require.NoError(t, stopped())
+	stop()
 	assert.True(t, b.log.Has("error", "no outbox"), b.log)
 }

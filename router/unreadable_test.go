@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -42,16 +43,7 @@ func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
 		return nil
 	})
 
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(t.Context()) }()
-
-	select {
-	case got := <-read:
-		require.Equal(t, "m?", got)
-	case <-time.After(30 * time.Second):
-		require.Fail(t, "nothing came")
-	}
-
-	require.NoError(t, r.Close())
-	require.NoError(t, <-ended)
+	stop := testutil.Run(t, r)
+	require.Equal(t, "m?", testutil.Receive(t, "the dead letter", read, testutil.Within(30*time.Second)))
+	stop()
 }

@@ -36,14 +36,11 @@ func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 		return nil, nil
 	})
 
-	result := make(chan error, 1)
-	go func() { result <- r.Run(t.Context()) }()
-	testutil.AwaitRunning(t, r, result)
-	t.Cleanup(func() { require.NoError(t, <-result) })
+	testutil.Run(t, r)
 
 	parent := context.WithValue(t.Context(), ownKey{}, "own")
 	source <- message.NewMessageWithContext(parent, "m", nil)
-	want := routerValues(<-seen)
+	want := routerValues(testutil.Receive(t, "the handler's context", seen))
 	msg := message.NewMessage("m", nil)
 	require.NotContains(t, want, "")
 
