@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
+// accept puts a message into the durable inbox, without the broker.
 func (b *bench) accept(t *testing.T, consumer, id string) {
 	t.Helper()
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
@@ -28,11 +29,13 @@ func (b *bench) accept(t *testing.T, consumer, id string) {
 func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 	b := newBench(t)
 	got := make(chan string, 10)
-	b.AddHandler("billing", "orders", b.subscriber(), "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
-		got <- msg.UUID + " " + message.HandlerNameFromCtx(ctx) + " " + message.SubscribeTopicFromCtx(ctx) + " " + message.PublishTopicFromCtx(ctx)
-		return nil, nil
-	})
+	b.AddHandler("billing", "orders", b.subscriber(), "charged", nil,
+		func(msg *message.Message) ([]*message.Message, error) {
+			ctx := msg.Context()
+			topics := message.SubscribeTopicFromCtx(ctx) + " " + message.PublishTopicFromCtx(ctx)
+			got <- msg.UUID + " " + message.HandlerNameFromCtx(ctx) + " " + topics
+			return nil, nil
+		})
 
 	stop := testutil.Run(t, b)
 	b.accept(t, "billing", "accepted")
@@ -49,8 +52,7 @@ func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 	stop()
 	require.Empty(t, got)
 
-	stored, err := b.inbox.Stored(t.Context(), "billing")
-	require.NoError(t, err)
+	stored := b.storedCounts(t, "billing")
 	require.Equal(t, inboxstore.Stored{}, stored)
 }
 
@@ -79,24 +81,26 @@ func TestB4_AcceptedMessageOfAFailedHandlerComesAgain(t *testing.T) {
 func TestA13_DeliveryOfAcceptedMessagesCanBeOff(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.EnableAccepted = router.Off })
 	got := make(chan string, 1)
-	b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error { got <- msg.UUID; return nil })
+	b.AddConsumerHandler("billing", "orders", b.subscriber(), sendIDTo(got))
+
 	stop := testutil.Run(t, b)
 	b.accept(t, "billing", "accepted")
-
 	b.publish(t, "orders", "delivered")
 	require.Equal(t, "delivered", testutil.Receive(t, "a handled message", got))
 
 	stop()
-	stored, err := b.inbox.Stored(t.Context(), "billing")
-	require.NoError(t, err)
+	stored := b.storedCounts(t, "billing")
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
 }
 
-// A4, B6: a dead-lettered accepted message does not count as processed, so republishing it with the same ID runs the handler.
+// A4, B6: a dead-lettered accepted message does not count as processed, so republishing it with the same ID runs the
+// handler.
 func TestA4_B6_AcceptedMessageFromTheDeadLetterTopic(t *testing.T) {
 	for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 		t.Run(mode.String(), func(t *testing.T) {
-			b := newBench(t, func(c *router.Config) { c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: c.Publisher} })
+			b := newBench(t, func(c *router.Config) {
+				c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: c.Publisher}
+			})
 			letters, err := b.broker.Subscribe(t.Context(), "dead")
 			require.NoError(t, err)
 
@@ -114,13 +118,14 @@ func TestA4_B6_AcceptedMessageFromTheDeadLetterTopic(t *testing.T) {
 			b.accept(t, "billing", "a")
 			letter := testutil.Receive(t, "the dead letter", letters)
 			letter.Ack()
-
-			testutil.EventuallyEqual(t, "the accepted message to be dead", inboxstore.Stored{Dead: 1}, func() inboxstore.Stored {
-				return b.storedCounts(t, "billing")
-			})
+			testutil.EventuallyEqual(t, "the accepted message to be dead", inboxstore.Stored{Dead: 1},
+				func() inboxstore.Stored {
+					return b.storedCounts(t, "billing")
+				})
 
 			require.NoError(t, b.broker.Publish("orders", message.NewMessage(letter.UUID, []byte("fixed"))))
 			require.Equal(t, "a", testutil.Receive(t, "a handled message", handled))
+
 			stop()
 		})
 	}

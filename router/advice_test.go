@@ -17,31 +17,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// knownFlight is a subscriber that reports its limit of in-flight messages, like rabbitmq.Subscriber.
-type knownFlight struct {
+// inFlightSubscriber is a subscriber that reports its limit of in-flight messages, like rabbitmq.Subscriber.
+type inFlightSubscriber struct {
 	message.Subscriber
-	n int
+	inFlight int
 }
 
-func (k knownFlight) InFlight() int { return k.n }
-func (k knownFlight) InOrder() bool { return k.n == 1 }
+func (s inFlightSubscriber) InFlight() int { return s.inFlight }
+func (s inFlightSubscriber) InOrder() bool { return s.inFlight == 1 }
 
-// called is a subscriber that reports the name of one of Watermill's subscribers.
-type called struct {
+// namedSubscriber is a subscriber that reports the name of one of Watermill's subscribers.
+type namedSubscriber struct {
 	message.Subscriber
 	name string
 }
 
-func (c called) String() string             { return c.name }
-func (c called) Unwrap() message.Subscriber { return transport.NamedSubscriber(c.name) }
+func (c namedSubscriber) String() string             { return c.name }
+func (c namedSubscriber) Unwrap() message.Subscriber { return transport.NamedSubscriber(c.name) }
 
 // The router detects the in-flight limit of a subscriber that is not wrapped in Configure or Parallel.
 func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 	b := newBench(t)
-	b.AddConsumerHandler("could", "in", knownFlight{b.subscriber(), 16}, nothing)
-	b.AddConsumerHandler("one by one", "in", knownFlight{b.subscriber(), 1}, nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	b.AddConsumerHandler("could", "in", inFlightSubscriber{Subscriber: b.subscriber(), inFlight: 16}, doNothing)
+	b.AddConsumerHandler("one by one", "in", inFlightSubscriber{Subscriber: b.subscriber(), inFlight: 1}, doNothing)
+
+	b.requireStartup(t)
+
 	require.Equal(t, 1, b.log.Count("debug", "Messages could share transactions", "consumers=could"), b.log)
 	require.False(t, b.log.Has("debug", "could share", "one by one"), b.log)
 	require.False(t, b.log.Has("info", "could share"), b.log)
@@ -51,39 +52,55 @@ func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	const warning = "WARNING: fewer messages are in flight than are to share a transaction"
 	b := newBench(t)
-	amqp := called{b.subscriber(), "amqp.Subscriber"}
-	sql := called{b.subscriber(), "sql.Subscriber"}
-	ordinary := map[string]message.Subscriber{
-		"amqp": amqp, "few amqp": router.Parallel(amqp, 16), "enough amqp": router.Parallel(amqp, 100),
-		"rabbitmq": knownFlight{b.subscriber(), 16}, "enough": knownFlight{b.subscriber(), 100},
-		"wrapped": wrapped{knownFlight{b.subscriber(), 16}},
-		"sql":     router.Parallel(sql, 400), "unknown": b.subscriber(), "many unknown": router.Parallel(b.subscriber(), 2),
+	amqp := namedSubscriber{Subscriber: b.subscriber(), name: "amqp.Subscriber"}
+	sql := namedSubscriber{Subscriber: b.subscriber(), name: "sql.Subscriber"}
+	subscribers := map[string]message.Subscriber{
+		"amqp":         amqp,
+		"few amqp":     router.Parallel(amqp, 16),
+		"enough amqp":  router.Parallel(amqp, 100),
+		"rabbitmq":     inFlightSubscriber{Subscriber: b.subscriber(), inFlight: 16},
+		"enough":       inFlightSubscriber{Subscriber: b.subscriber(), inFlight: 100},
+		"wrapped":      wrapped{inFlightSubscriber{Subscriber: b.subscriber(), inFlight: 16}},
+		"sql":          router.Parallel(sql, 400),
+		"unknown":      b.subscriber(),
+		"many unknown": router.Parallel(b.subscriber(), 2),
+	}
+	for name, subscriber := range subscribers {
+		b.AddConsumerHandler(name, "in", router.Configure(subscriber, router.SubscriberConfig{Batch: 100}), doNothing)
 	}
 
-	for name, subscriber := range ordinary {
-		b.AddConsumerHandler(name, "in", router.Configure(subscriber, router.SubscriberConfig{Batch: 100}), nothing)
-	}
+	b.AddConsumerHandler("no batch", "in", amqp, doNothing)
+	b.AddBatchHandler("batches", "in", amqp, router.BatchConfig{}, ignoreBatch)
+	b.AddBatchHandler("large batches", "in", amqp, router.BatchConfig{MaxMessages: 1000}, ignoreBatch)
+	twoBatches := inFlightSubscriber{Subscriber: b.subscriber(), inFlight: 20}
+	b.AddBatchHandler("enough batches", "in", twoBatches, router.BatchConfig{MaxMessages: 10}, ignoreBatch)
+	sharing := router.Configure(amqp, router.SubscriberConfig{Batch: 2})
+	b.Router.Router.AddNoPublisherHandler("embedded", "in", sharing, doNothing)
 
-	b.AddConsumerHandler("no batch", "in", amqp, nothing)
-	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
-	b.AddBatchHandler("batches", "in", amqp, router.BatchConfig{}, batch)
-	b.AddBatchHandler("large batches", "in", amqp, router.BatchConfig{MaxMessages: 1000}, batch)
-	b.AddBatchHandler("enough batches", "in", knownFlight{b.subscriber(), 20}, router.BatchConfig{MaxMessages: 10}, batch)
-	b.Router.Router.AddNoPublisherHandler("embedded", "in", router.Configure(amqp, router.SubscriberConfig{Batch: 2}), nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	b.requireStartup(t)
 
 	for consumer, parts := range map[string][]string{
-		"amqp":          {"in_flight=1", "setting=SubscriberConfig.Batch", "messages=100", "router.Parallel(subscriber, 400)"},
-		"few amqp":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
-		"rabbitmq":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
-		"wrapped":       {"in_flight=16", "InFlight of the wrapped subscriber to 400"},
-		"sql":           {"in_flight=1", "messages=100", "Set SubscriberConfig.Batch to 1"},
-		"batches":       {"in_flight=1", "setting=BatchConfig.MaxMessages", "messages=100", "router.Parallel(subscriber, 200)"},
+		"amqp": {
+			"in_flight=1",
+			"setting=SubscriberConfig.Batch",
+			"messages=100",
+			"router.Parallel(subscriber, 400)",
+		},
+		"few amqp": {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
+		"rabbitmq": {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
+		"wrapped":  {"in_flight=16", "InFlight of the wrapped subscriber to 400"},
+		"sql":      {"in_flight=1", "messages=100", "Set SubscriberConfig.Batch to 1"},
+		"batches": {
+			"in_flight=1",
+			"setting=BatchConfig.MaxMessages",
+			"messages=100",
+			"router.Parallel(subscriber, 200)",
+		},
 		"large batches": {"in_flight=1", "messages=1000", "router.Parallel(subscriber, 2000)"},
 		"embedded":      {"in_flight=1", "messages=2", "router.Parallel(subscriber, 8)"},
 	} {
-		require.Equal(t, 1, b.log.Count("info", append(parts, warning, "consumer="+consumer)...), "%s: %s", consumer, b.log)
+		warnings := b.log.Count("info", append(parts, warning, "consumer="+consumer)...)
+		require.Equal(t, 1, warnings, "%s: %s", consumer, b.log)
 	}
 
 	require.Equal(t, 8, b.log.Count("info", warning), b.log)
@@ -105,35 +122,40 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 			c.Publisher = nil
 		})
 
-		stop := testutil.Run(t, b)
-		var atOnce func(ctx context.Context, n int) error
-		atOnce = func(ctx context.Context, n int) error {
+		// holdConnections nests n independent transactions, so that it uses n connections together.
+		var holdConnections func(ctx context.Context, n int) error
+		holdConnections = func(ctx context.Context, n int) error {
 			return work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 				if n == 1 {
 					return nil
 				}
-				return atOnce(ctx, n-1)
+				return holdConnections(ctx, n-1)
 			})
 		}
 
+		stop := testutil.Run(t, b)
 		for range 25 {
 			for range 3 {
-				require.NoError(t, atOnce(t.Context(), 16))
+				require.NoError(t, holdConnections(t.Context(), 16))
 			}
 			time.Sleep(time.Second)
 		}
-
 		stop()
-		require.Equal(t, 1, b.log.Count("info", "WARNING: the database's pool closes connections that the next transactions need", "remedy=call SetMaxIdleConns(16)", "transactions began"), b.log)
+
+		const warning = "WARNING: the database's pool closes connections that the next transactions need"
+		warnings := b.log.Count("info", warning, "remedy=call SetMaxIdleConns(16)", "transactions began")
+		require.Equal(t, 1, warnings, b.log)
 	})
 }
 
 func TestStartSaysThatBatchNeedsTheInbox(t *testing.T) {
 	b := newBench(t)
-	b.AddConsumerHandler("off", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 10, EnableInbox: router.Off}), nothing)
-	b.AddConsumerHandler("kept", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 10}), nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	off := router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 10, EnableInbox: router.Off})
+	b.AddConsumerHandler("off", "in", off, doNothing)
+	b.AddConsumerHandler("kept", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 10}), doNothing)
+
+	b.requireStartup(t)
+
 	require.Equal(t, 1, b.log.Count("info", "WARNING: Batch does nothing without the inbox", "consumer=off"), b.log)
 	require.False(t, b.log.Has("info", "Batch does nothing", "consumer=kept"), b.log)
 }

@@ -36,7 +36,8 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 		return testutil.Run(t, b)
 	}
 
-	next := func(maxAttempts int) *bench {
+	// newReplica returns another router on the stores of first.
+	newReplica := func(maxAttempts int) *bench {
 		return newBench(t, func(c *router.Config) {
 			c.UnitOfWork = first.cfg.UnitOfWork
 			c.Inbox = first.inbox
@@ -46,44 +47,45 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 		})
 	}
 
-	dead := func() []inboxstore.DeadRow {
-		rows, err := first.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		return rows
-	}
-
+	// One router fails the first delivery.
 	in := make(chan *message.Message)
 	msg := message.NewMessage("m", []byte("{}"))
-	stop := launch(next(5), fake.Subscriber(in))
+	stop := launch(newReplica(first.cfg.Retry.MaxAttempts), fake.Subscriber(in))
 	in <- msg
-	testutil.Receive(t, "the nack", msg.Nacked())
-
+	testutil.Receive(t, "the message's nack", msg.Nacked())
 	stop()
+
 	require.EqualValues(t, 1, tries.Load())
 
-	// GoChannel redelivers a nacked message automatically.
+	// Another router fails the other four. GoChannel redelivers a nacked message automatically.
 	stop = launch(first, first.subscriber())
 	first.publish(t, "in", "m")
 	first.awaitOneDead(t, inboxstore.DeadFilter{})
-
 	stop()
-	require.EqualValues(t, 5, tries.Load())
-	require.Equal(t, 5, dead()[0].Attempts)
-	require.Equal(t, "in", dead()[0].Envelope.Topic)
 
-	second := next(0)
+	dead := first.listDead(t)[0]
+	require.EqualValues(t, 5, tries.Load())
+	require.Equal(t, 5, dead.Attempts)
+	require.Equal(t, "in", dead.Envelope.Topic)
+
+	// A third router handles the replay.
+	const defaultAttempts = 0
+	second := newReplica(defaultAttempts)
 	stop = launch(second, second.subscriber())
 	fixed.Store(true)
-	changed, err := first.inbox.ReplayDead(t.Context(), dead()[0].Seq)
+	changed, err := first.inbox.ReplayDead(t.Context(), dead.Seq)
 	require.NoError(t, err)
+
 	require.Equal(t, 1, changed.Changed)
+
 	testutil.EventuallyEqual(t, "the run of the replayed message", 6, tries.Load)
 	testutil.Eventually(t, "no dead message and no logged error", func() bool {
-		return second.log.Count("error") == 0 && len(dead()) == 0
+		return second.log.Count("error") == 0 && len(first.listDead(t)) == 0
 	}, testutil.Showing(second.log.String))
 
 	second.publish(t, "in", "m")
 	stop()
+
 	require.EqualValues(t, 6, tries.Load(), "handled once")
 }
 
@@ -123,7 +125,7 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 		c.Retry.MaxAttempts = 5
 	})
 
-	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
+	b.AddConsumerHandler("h", "in", b.subscriber(), alwaysFail)
 	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
 	dead := b.awaitOneDead(t, inboxstore.DeadFilter{Consumer: "h"})
@@ -132,23 +134,33 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 	require.Equal(t, 5, dead.Attempts)
 }
 
-// B6: each failed delivery logs one error, regardless of immediate retries, so that the log can be used to count failures.
+// B6: each failed delivery logs one error, regardless of immediate retries, so that the log can be used to count
+// failures.
 func TestB6_OneErrorLineADelivery(t *testing.T) {
-	for tries, runs := range map[int]int{1: 0, 3: 2 * 3} {
-		b := newBench(t, func(c *router.Config) {
-			c.Retry = router.Retry{Tries: tries, MaxAttempts: 2, Interval: time.Microsecond}
+	const deliveries = 2
+	for name, c := range map[string]struct{ tries, debugLines int }{
+		"no immediate retries": {tries: 1, debugLines: 0},
+		"three tries":          {tries: 3, debugLines: deliveries * 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t, func(cfg *router.Config) {
+				cfg.Retry = router.Retry{Tries: c.tries, MaxAttempts: deliveries, Interval: time.Microsecond}
+			})
+			b.AddConsumerHandler("h", "in", b.subscriber(), alwaysFail)
+
+			stop := testutil.Run(t, b)
+			b.publish(t, "in", "m")
+			b.awaitLog(t, "error", "is kept as a dead inbox row")
+			stop()
+
+			cause := errPlanned.Error()
+			line := []string{"failed; its work is rolled back", cause, "consumer=h", "topic=in", "message_uuid=m"}
+			require.Equal(t, deliveries, b.log.Count("error", line...), b.log)
+			require.Equal(t, c.debugLines, b.log.Count("debug", line...), b.log)
+
+			withCause := b.log.Count("error", cause) + b.log.Count("info", cause)
+			require.Equal(t, deliveries+1, withCause, "a line per delivery, and one for the dead message:\n%s", b.log)
 		})
-		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
-		stop := testutil.Run(t, b)
-
-		b.publish(t, "in", "m")
-		b.awaitLog(t, "error", "is kept as a dead inbox row")
-
-		stop()
-		line := []string{"failed; its work is rolled back", errPlanned.Error(), "consumer=h", "topic=in", "message_uuid=m"}
-		require.Equal(t, 2, b.log.Count("error", line...), b.log)
-		require.Equal(t, runs, b.log.Count("debug", line...), b.log)
-		require.Equal(t, 2+1, b.log.Count("error", errPlanned.Error())+b.log.Count("info", errPlanned.Error()), "a line per delivery, and one for the dead message:\n%s", b.log)
 	}
 }
 
@@ -160,11 +172,10 @@ func TestB6_ClassifierThatPanics(t *testing.T) {
 		c.Retry.Permanent = func(err error) bool { return err.(interface{ Hopeless() bool }).Hopeless() }
 	})
 
-	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
-	stop := testutil.Run(t, b)
+	b.AddConsumerHandler("h", "in", b.subscriber(), alwaysFail)
+	testutil.Run(t, b)
 	b.publish(t, "in", "m")
 
 	dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, 2, dead.Attempts)
-	stop()
 }

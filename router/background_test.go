@@ -32,24 +32,33 @@ func (c *countingInbox) Purge(context.Context, inboxstore.Retention, int) (int64
 	return n, nil
 }
 
-// A18: the purge runs only after a period, and continues while its chunks are full. It does not run when the inbox is off.
-func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) { synctest.Test(t, purgeRunsInChunks) }
+// A18: the purge runs only after a period, and continues while its chunks are full. It does not run when the inbox is
+// off.
+func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
+	t.Run("inbox on", func(t *testing.T) { synctest.Test(t, purgeRunsInChunks) })
+	t.Run("inbox off", func(t *testing.T) { synctest.Test(t, purgeDoesNotRun) })
+}
 
 func purgeRunsInChunks(t *testing.T) {
 	var inbox *countingInbox
 	b := newBench(t, func(c *router.Config) {
-		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory), found: []int64{10, 10, 3}, purged: make(chan int64)}
+		inbox = &countingInbox{
+			Memory: c.Inbox.(*inboxstore.Memory),
+			found:  []int64{10, 10, 3},
+			purged: make(chan int64),
+		}
 		c.Inbox = inbox
 		c.Retention = router.Retention{Every: time.Minute, Chunk: 10}
 	})
 
 	stop := testutil.Run(t, b)
-
 	for _, run := range [][]int64{{10, 10, 3}, {0}} {
 		for i, want := range run {
 			start := time.Now()
 			require.Equal(t, want, <-inbox.purged)
-			require.Equal(t, i == 0, time.Since(start) >= 30*time.Second, "chunk %d of %v came after %v", i, run, time.Since(start))
+
+			waited := time.Since(start)
+			require.Equal(t, i == 0, waited >= 30*time.Second, "chunk %d of %v came after %v", i, run, waited)
 		}
 	}
 
@@ -62,17 +71,17 @@ func purgeRunsInChunks(t *testing.T) {
 
 	stop()
 	close(purged)
+}
 
-	off := newBench(t, func(c *router.Config) {
-		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory)} // a purge would block indefinitely
-		c.Inbox = inbox
+func purgeDoesNotRun(t *testing.T) {
+	b := newBench(t, func(c *router.Config) {
+		c.Inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory)} // a purge would block indefinitely
 		c.EnableInbox = router.Off
 		c.Retention = router.Retention{Every: time.Millisecond}
 	})
 
-	stop = testutil.Run(t, off)
+	testutil.Run(t, b)
 	time.Sleep(time.Second)
-	stop()
 }
 
 // C10: a panic in the publisher stops the router and propagates to the caller of Run.
@@ -80,13 +89,14 @@ func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
 		c.Publisher = &fake.Publisher{Before: func(*message.Message) error { panic("publisher") }}
 	})
+
 	panicked := make(chan any, 1)
 	go func() {
 		defer func() { panicked <- recover() }()
 		_ = b.Run(t.Context())
 	}()
-
 	testutil.AwaitRunning(t, b, nil)
+
 	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 		return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "1", nil))
 	}))
@@ -99,10 +109,7 @@ func TestA10_C9_ReturnedMessagesAreForwarded(t *testing.T) {
 	b.AddHandler("first", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
 
 	got := make(chan string, 1)
-	b.AddConsumerHandler("second", "out", b.subscriber(), func(msg *message.Message) error {
-		got <- msg.UUID
-		return nil
-	})
+	b.AddConsumerHandler("second", "out", b.subscriber(), sendIDTo(got))
 
 	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")

@@ -16,16 +16,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// meeting unlocks the database file after the router's ping has found it locked.
-type meeting struct {
+// unlockingBeginner unlocks the database file after the router's ping has found it locked.
+type unlockingBeginner struct {
 	uow.Beginner
 	t    *testing.T
 	free func()
 }
 
-func (m meeting) Ping(ctx context.Context) error {
+func (m unlockingBeginner) Ping(ctx context.Context) error {
 	err := m.Beginner.Ping(ctx)
 	assert.ErrorContains(m.t, err, "database is locked")
+
 	m.free()
 	return err
 }
@@ -40,22 +41,23 @@ func TestA14_FileThatIsLockedAtTheStart(t *testing.T) {
 		return db
 	}
 
+	// Another process locks the file.
 	other := open()
 	require.NoError(t, migrate.Up(t.Context(), other, dialect.SQLite))
 	writer, err := other.Conn(t.Context())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, writer.Close()) }()
-
 	_, err = writer.ExecContext(t.Context(), `BEGIN EXCLUSIVE`)
 	require.NoError(t, err)
 
-	work := uow.New(meeting{uow.SQL(open()), t, func() {
+	unlock := func() {
 		_, err := writer.ExecContext(t.Context(), `ROLLBACK`)
 		assert.NoError(t, err)
-	}}, dialect.SQLite)
-
+	}
+	work := uow.New(unlockingBeginner{Beginner: uow.SQL(open()), t: t, free: unlock}, dialect.SQLite)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 	require.NoError(t, err)
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
 

@@ -20,8 +20,9 @@ func (failsToClose) Close() error { return errPlanned }
 
 func TestErrorsFromCloseAreOnlyLogged(t *testing.T) {
 	b := newBench(t)
-	client := failsToClose{b.broker, b.broker}
+	client := failsToClose{Subscriber: b.broker, Publisher: b.broker}
 	b.AddHandler("h", "in", client, "out", client, message.PassthroughHandler)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	running, err := testutil.Start(ctx, b)
 	require.NoError(t, err)

@@ -25,15 +25,18 @@ func (s rejectsLate) Subscribe(ctx context.Context, topic string) (<-chan *messa
 }
 
 func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
-	add := func(b *bench) { b.AddConsumerHandler("late", "late", rejectsLate{b.broker}, nothing) }
+	add := func(b *bench) { b.AddConsumerHandler("late", "late", rejectsLate{b.broker}, doNothing) }
 	for name, test := range map[string]struct {
-		alone, cancel bool
-		late          func(*testing.T, *bench)
+		alone  bool // the router starts without a handler
+		cancel bool // instead of calling Close
+		late   func(*testing.T, *bench)
 	}{
 		"Close":            {},
 		"canceled context": {cancel: true},
 		"the only handler": {alone: true},
-		"embedded router":  {late: func(_ *testing.T, b *bench) { b.Router.Router.AddNoPublisherHandler("late", "late", b.broker, nothing) }},
+		"embedded router": {late: func(_ *testing.T, b *bench) {
+			b.Router.Router.AddNoPublisherHandler("late", "late", b.broker, doNothing)
+		}},
 		"rejected by a decorator": {late: func(t *testing.T, b *bench) {
 			add(b)
 			require.ErrorIs(t, b.RunHandlers(t.Context()), errPlanned)
@@ -42,10 +45,12 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			if test.late != nil {
-				b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return rejectsLate{s}, nil })
+				b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
+					return rejectsLate{s}, nil
+				})
 			}
 			if !test.alone {
-				b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
+				b.AddConsumerHandler("first", "in", b.subscriber(), doNothing)
 			}
 
 			ctx, cancel := context.WithCancel(t.Context())
@@ -85,7 +90,7 @@ func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 			return nil
 		}))
 
-		late := b.AddConsumerHandler("late", "late", b.subscriber(), nothing)
+		late := b.AddConsumerHandler("late", "late", b.subscriber(), doNothing)
 		err := b.RunHandlers(t.Context())
 		<-late.Stopped()
 		result <- err
@@ -97,6 +102,7 @@ func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 	b.publish(t, "in", "1")
 	testutil.Receive(t, "the handler's start", started)
 	stop()
+
 	require.ErrorIs(t, testutil.Receive(t, "the result of RunHandlers", result), router.ErrUsed)
 	require.False(t, b.log.Has("error"), b.log)
 }
@@ -111,7 +117,7 @@ func TestCloseWhileHandlersAreAdded(t *testing.T) {
 	go func() {
 		defer close(done)
 		for i := 0; !stopAdding.Load() && i < 2000; i++ {
-			b.AddConsumerHandler(fmt.Sprint("h", i), "in", b.subscriber(), nothing)
+			b.AddConsumerHandler(fmt.Sprint("h", i), "in", b.subscriber(), doNothing)
 			if i == 10 {
 				close(added)
 			}
@@ -120,6 +126,7 @@ func TestCloseWhileHandlersAreAdded(t *testing.T) {
 
 	testutil.Receive(t, "the first handlers to be added", added)
 	stop()
+
 	stopAdding.Store(true)
 	testutil.Receive(t, "the last handler to be added", done)
 	require.False(t, b.log.Has("error", "router_close_timed_out"))

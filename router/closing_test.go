@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// handled reports whether the consumer has processed the message.
 func (b *bench) handled(t *testing.T, consumer, id string) bool {
 	gone, err := b.inbox.Abandon(t.Context(), inbox.Key{Consumer: consumer, MessageID: id})
 	require.NoError(t, err)
@@ -34,11 +35,11 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
-			begun := make(chan bool)
-			finish := make(chan bool)
+			begun := make(chan struct{})
+			finish := make(chan struct{})
 			cancelled := make(chan error, 1)
 			b.AddConsumerHandler("slow", "in", b.subscriber(), func(msg *message.Message) error {
-				begun <- true
+				begun <- struct{}{}
 				<-finish
 				cancelled <- msg.Context().Err()
 				return nil
@@ -51,15 +52,20 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 			require.NoError(t, err)
 			b.publish(t, "in", "1")
 			testutil.Receive(t, "the handler's start", begun)
-			ended := make(chan struct{})
 
-			go func() { end(b, cancel); close(ended) }()
+			ended := make(chan struct{})
+			go func() {
+				end(b, cancel)
+				close(ended)
+			}()
 			b.awaitLog(t, "info", "Closing router")
 
 			close(finish)
-			require.NoError(t, testutil.Receive(t, "the state of the handler's context", cancelled), "the handler's context ended too early")
+			require.NoError(t, testutil.Receive(t, "the state of the handler's context", cancelled),
+				"the handler's context ended too early")
 			require.NoError(t, running.Wait())
 			testutil.Receive(t, "the shutdown call to return", ended)
+
 			require.True(t, b.handled(t, "slow", "1"))
 		})
 	}
@@ -70,27 +76,29 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 func TestA20_CloseLogsNoError(t *testing.T) {
 	for range 100 {
 		b := newBench(t)
-		b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
-		b.AddConsumerHandler("second", "in", b.subscriber(), nothing)
-		stop := testutil.Run(t, b)
-		stop()
+		b.AddConsumerHandler("first", "in", b.subscriber(), doNothing)
+		b.AddConsumerHandler("second", "in", b.subscriber(), doNothing)
+
+		b.requireStartup(t)
+
 		require.Zero(t, b.log.Count("error"), b.log)
 	}
 }
 
-// shared is a subscriber whose Close does nothing, because other components still use it.
-type shared struct{ message.Subscriber }
+// unclosedSubscriber is a subscriber whose Close does nothing, because other components still use it.
+type unclosedSubscriber struct{ message.Subscriber }
 
-func (shared) Close() error { return nil }
+func (unclosedSubscriber) Close() error { return nil }
 
 // A20, A16: the subscription of a joined handler ends at shutdown, even if the subscriber's Close does nothing.
 func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 4 * time.Second })
-		joiner := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
-		b.AddConsumerHandler("joined", "in", router.Configure(shared{b.subscriber()}, router.SubscriberConfig{Joiner: joiner}), nothing)
-		stop := testutil.Run(t, b)
-		stop()
+		subscriber := router.Configure(unclosedSubscriber{b.subscriber()},
+			router.SubscriberConfig{Joiner: noTransaction})
+		b.AddConsumerHandler("joined", "in", subscriber, doNothing)
+
+		b.requireStartup(t)
 	})
 }
 
@@ -98,10 +106,10 @@ func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
 func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
-		begun := make(chan bool, 1)
+		begun := make(chan struct{}, 1)
 		ran := make(chan time.Duration, 1)
 		b.AddConsumerHandler("stuck", "in", b.subscriber(), func(msg *message.Message) error {
-			begun <- true
+			begun <- struct{}{}
 			start := time.Now()
 			<-msg.Context().Done()
 			ran <- time.Since(start)
@@ -112,6 +120,7 @@ func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 		b.publish(t, "in", "1")
 		testutil.Receive(t, "the handler's start", begun)
 		stop()
+
 		require.Equal(t, b.cfg.CloseTimeout, testutil.Receive(t, "the handler's return", ran))
 		require.False(t, b.handled(t, "stuck", "1"))
 	})
@@ -122,16 +131,16 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
 		in := make(chan *message.Message)
-
-		begun := make(chan bool)
+		begun := make(chan struct{})
 		stuck := func(msg *message.Message) error {
-			begun <- true
+			begun <- struct{}{}
 			<-msg.Context().Done()
 			return msg.Context().Err()
 		}
 
 		b.AddConsumerHandler("many", "in", fake.Subscriber(in), stuck)
 		b.AddConsumerHandler("one", "one", b.subscriber(), stuck)
+
 		stop := testutil.Run(t, b)
 		b.publish(t, "one", "single")
 		testutil.Receive(t, "the handler's start", begun)
@@ -143,7 +152,8 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 
 		stop()
 		const line = "Handler is interrupted at the close timeout"
-		require.True(t, b.log.Has("error", line, "Raise CloseTimeout", "consumer=many", "messages=20", "message_uuid=m0, m1, m2, m3, m4", `err="20 messages were unfinished after 50ms"`), b.log)
+		require.True(t, b.log.Has("error", line, "Raise CloseTimeout", "consumer=many", "messages=20",
+			"message_uuid=m0, m1, m2, m3, m4", `err="20 messages were unfinished after 50ms"`), b.log)
 		require.False(t, b.log.Has("error", line, "m5"), b.log)
 		require.True(t, b.log.Has("error", line, "consumer=one", "messages=1", "message_uuid=single"), b.log)
 		require.Equal(t, 2, b.log.Count("error")-b.log.Count("error", "event=ordering_unknown"), b.log)
@@ -153,14 +163,16 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 	t.Run("before the start", func(t *testing.T) {
 		b := newBench(t)
-		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
+		b.AddConsumerHandler("h", "in", b.subscriber(), doNothing)
+
 		require.NoError(t, b.Close())
 		require.ErrorIs(t, b.Run(t.Context()), router.ErrUsed)
 	})
 
 	t.Run("twice, and run again", func(t *testing.T) {
 		b := newBench(t)
-		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
+		b.AddConsumerHandler("h", "in", b.subscriber(), doNothing)
+
 		running, err := testutil.Start(t.Context(), b)
 		require.NoError(t, err)
 
@@ -174,7 +186,8 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 	t.Run("during the start", func(t *testing.T) {
 		for range 50 {
 			b := newBench(t)
-			b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
+			b.AddConsumerHandler("h", "in", b.subscriber(), doNothing)
+
 			result := make(chan error, 1)
 			go func() { result <- b.Run(t.Context()) }()
 			require.NoError(t, b.Close())
@@ -195,7 +208,8 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 
 	t.Run("context ended before", func(t *testing.T) {
 		b := newBench(t)
-		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
+		b.AddConsumerHandler("h", "in", b.subscriber(), doNothing)
+
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		_ = b.Run(ctx)
@@ -212,10 +226,7 @@ func TestA11_PhantomIsNacked(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t)
 	seen := make(chan string, 2)
-	b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(msg *message.Message) error {
-		seen <- msg.UUID
-		return nil
-	})
+	b.AddConsumerHandler("h", "in", fake.Subscriber(in), sendIDTo(seen))
 
 	stop := testutil.Run(t, b)
 	phantom := message.NewMessage("", nil)
@@ -226,11 +237,13 @@ func TestA11_PhantomIsNacked(t *testing.T) {
 	require.Equal(t, "real", testutil.Receive(t, "a handled message", seen))
 
 	stop()
-	purged, err := b.inbox.Purge(t.Context(), inboxstore.Retention{Processed: 1, Dead: 1}, 10)
+	expired := inboxstore.Retention{Processed: time.Nanosecond, Dead: time.Nanosecond}
+	purged, err := b.inbox.Purge(t.Context(), expired, 10)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, purged, "only the real message has a row")
 }
 
+// unwritableInbox fails every insert, as if its database were unavailable.
 type unwritableInbox struct{ router.Inbox }
 
 func (unwritableInbox) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
@@ -246,12 +259,13 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, func(c *router.Config) {
-				c.CloseTimeout = wait
+				c.CloseTimeout = longTimeout
 				c.Inbox = unwritableInbox{c.Inbox}
 			})
 
 			sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"})
-			b.AddConsumerHandler("handler", "in", sub, nothing)
+			b.AddConsumerHandler("handler", "in", sub, doNothing)
+
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
@@ -267,13 +281,13 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 	}
 }
 
-// plain is a subscriber whose Close is not safe for concurrent use, like that of watermill-sql.
-type plain struct {
+// unsynchronizedSubscriber is a subscriber whose Close is not safe for concurrent use, like that of watermill-sql.
+type unsynchronizedSubscriber struct {
 	closed  bool
 	closing chan struct{}
 }
 
-func (p *plain) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (p *unsynchronizedSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
@@ -286,7 +300,7 @@ func (p *plain) Subscribe(ctx context.Context, _ string) (<-chan *message.Messag
 	return out, nil
 }
 
-func (p *plain) Close() error {
+func (p *unsynchronizedSubscriber) Close() error {
 	if !p.closed {
 		p.closed = true
 		close(p.closing)
@@ -300,9 +314,9 @@ func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work)}, nil)
 	require.NoError(t, err)
 
-	shared := &plain{closing: make(chan struct{})}
+	shared := &unsynchronizedSubscriber{closing: make(chan struct{})}
 	for _, name := range []string{"a", "b", "c", "d"} {
-		r.AddConsumerHandler(name, name, shared, func(*message.Message) error { return nil })
+		r.AddConsumerHandler(name, name, shared, doNothing)
 	}
 
 	stop := testutil.Run(t, r)

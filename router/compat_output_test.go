@@ -41,17 +41,22 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 				b := newBench(t)
 				direct := &fake.Publisher{}
 				runs := 0
-				b.AddHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: router.Off}), "out", direct, func(*message.Message) ([]*message.Message, error) {
-					runs++
-					return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
-				}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				subscriber := router.Configure(b.subscriber(), withoutInbox)
+				h := b.AddHandler("h", "in", subscriber, "out", direct,
+					func(*message.Message) ([]*message.Message, error) {
+						runs++
+						return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
+					})
+				h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(msg *message.Message) ([]*message.Message, error) {
 						produced, err := next(msg)
 						return change(produced), err
 					}
 				})
 
-				require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(b.outgoing(t, message.NewMessage("1", nil)))))
+				outgoing := b.outgoing(t, message.NewMessage("1", nil))
+
+				require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(outgoing)))
 				require.Len(t, direct.Messages(), 1)
 				require.Equal(t, "added", string(direct.Messages()[0].Payload))
 				require.Equal(t, 1, runs)
@@ -70,7 +75,8 @@ func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 		b := newBench(t)
 		direct := &fake.Publisher{}
 		var seen atomic.Bool
-		b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		h := b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage)
+		h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				if seen.Swap(true) {
 					return nil, nil
@@ -85,30 +91,40 @@ func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 	})
 }
 
+// signOutput stands for an application's middleware that needs the handler's output. The log names it.
 func signOutput(next message.HandlerFunc) message.HandlerFunc { return next }
 
 func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 	add := func(b *bench) *message.Handler {
-		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
+		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(longTimeout), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
 
 	const named = `middlewares="?router_test.signOutput \(compat_output_test.go:\d+\)([^,]|$)`
 	for name, setup := range map[string]func(*bench){
-		"router":  func(b *bench) { add(b); b.AddMiddleware(signOutput) },
+		"router": func(b *bench) {
+			add(b)
+			b.AddMiddleware(signOutput)
+		},
 		"handler": func(b *bench) { add(b).AddMiddleware(signOutput) },
 		"plugin": func(b *bench) {
 			add(b)
-			b.AddPlugin(func(r *message.Router) error { r.AddMiddleware(signOutput); return nil })
+			b.AddPlugin(func(r *message.Router) error {
+				r.AddMiddleware(signOutput)
+				return nil
+			})
 		},
 		"embedded": func(b *bench) {
-			b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.cfg.Publisher, returnsMessage).AddMiddleware(signOutput)
+			h := b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.cfg.Publisher, returnsMessage)
+			h.AddMiddleware(signOutput)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, strict())
 			setup(b)
+
 			b.requireStartup(t)
+
 			require.Regexp(t, named, b.log.String())
 		})
 	}
@@ -116,9 +132,11 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 	t.Run("late handler", func(t *testing.T) {
 		b := newBench(t, strict())
 		add(b)
-		b.AddConsumerHandler("no output", "a", b.subscriber(), nothing).AddMiddleware(signOutput)
+		b.AddConsumerHandler("no output", "a", b.subscriber(), doNothing).AddMiddleware(signOutput)
+
 		testutil.Run(t, b)
 		require.NotContains(t, b.log.String(), "middleware_misses_output")
+
 		b.AddHandler("late", "b", b.subscriber(), "out", nil, returnsMessage).AddMiddleware(signOutput)
 		require.NoError(t, b.RunHandlers(t.Context()))
 		require.Regexp(t, named, b.log.String())

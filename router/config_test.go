@@ -34,9 +34,14 @@ func TestD4_EveryFaultAtOnce(t *testing.T) {
 
 	_, err := router.New(b.cfg, nil)
 	for _, want := range []string{
-		"EnableInbox must be router.Auto, router.On or router.Off, got 7", "Inbox and UnitOfWork use different units of work", "EnableOutbox is on, but Outbox is nil",
-		"Publisher is set, but Outbox is nil", "DeadLetter.Topic and DeadLetter.Publisher must be set together",
-		"Retry.Tries must not be negative, got -1; use 0 for the default", "router: CloseTimeout must not be negative, got -1s", "Retention.Chunk must not be negative, got -5",
+		"EnableInbox must be router.Auto, router.On or router.Off, got 7",
+		"Inbox and UnitOfWork use different units of work",
+		"EnableOutbox is on, but Outbox is nil",
+		"Publisher is set, but Outbox is nil",
+		"DeadLetter.Topic and DeadLetter.Publisher must be set together",
+		"Retry.Tries must not be negative, got -1; use 0 for the default",
+		"router: CloseTimeout must not be negative, got -1s",
+		"Retention.Chunk must not be negative, got -5",
 		"Retention.Processed (24h0m0s) must be longer than Retry.Horizon (48h0m0s)",
 	} {
 		require.ErrorContains(t, err, want)
@@ -44,19 +49,35 @@ func TestD4_EveryFaultAtOnce(t *testing.T) {
 }
 
 func TestD4_NilDatabaseAndUnknownDialect(t *testing.T) {
-	work := uow.New(uow.SQLX(nil), dialect.Dialect{})
-	_, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)}, nil)
-	require.ErrorContains(t, err, "the database is nil; pass an open *sqlx.DB")
-	require.ErrorContains(t, err, "unknown dialect")
+	t.Run("nil database and unknown dialect", func(t *testing.T) {
+		work := uow.New(uow.SQLX(nil), dialect.Dialect{})
+		cfg := router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)}
 
-	none := uow.NewMemory()
-	_, err = router.New(router.Config{UnitOfWork: none, Inbox: (*inboxstore.Store)(nil), Outbox: (*outboxstore.Store)(nil)}, nil)
-	require.ErrorContains(t, err, "inboxstore: the store is nil")
-	require.ErrorContains(t, err, "outboxstore: the store is nil")
+		_, err := router.New(cfg, nil)
 
-	_, err = router.New(router.Config{}, nil)
-	require.ErrorContains(t, err, "router: UnitOfWork is nil")
-	require.ErrorContains(t, err, "no database; pass uow.SQL(db) or uow.SQLX(db)")
+		require.ErrorContains(t, err, "the database is nil; pass an open *sqlx.DB")
+		require.ErrorContains(t, err, "unknown dialect")
+	})
+
+	t.Run("nil stores", func(t *testing.T) {
+		cfg := router.Config{
+			UnitOfWork: uow.NewMemory(),
+			Inbox:      (*inboxstore.Store)(nil),
+			Outbox:     (*outboxstore.Store)(nil),
+		}
+
+		_, err := router.New(cfg, nil)
+
+		require.ErrorContains(t, err, "inboxstore: the store is nil")
+		require.ErrorContains(t, err, "outboxstore: the store is nil")
+	})
+
+	t.Run("empty configuration", func(t *testing.T) {
+		_, err := router.New(router.Config{}, nil)
+
+		require.ErrorContains(t, err, "router: UnitOfWork is nil")
+		require.ErrorContains(t, err, "no database; pass uow.SQL(db) or uow.SQLX(db)")
+	})
 }
 
 // D4: UnitOfWork defaults to the unit of work of the stores. A missing or conflicting unit of work is an error.
@@ -65,24 +86,31 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 	other := uow.NewMemory()
 	for name, c := range map[string]struct {
 		cfg  router.Config
-		want string
+		want string // the error, or "" if the configuration is valid
 	}{
-		"of the inbox":  {router.Config{Inbox: inboxstore.NewMemory(work)}, ""},
-		"of the outbox": {router.Config{Outbox: outboxstore.NewMemory(work)}, ""},
-		"of both":       {router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(work)}, ""},
-		"by itself":     {router.Config{UnitOfWork: work}, ""},
+		"of the inbox":  {cfg: router.Config{Inbox: inboxstore.NewMemory(work)}},
+		"of the outbox": {cfg: router.Config{Outbox: outboxstore.NewMemory(work)}},
+		"of both":       {cfg: router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(work)}},
+		"by itself":     {cfg: router.Config{UnitOfWork: work}},
 		"of a nil inbox": {
-			router.Config{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.NewMemory(work)}, "inboxstore: the store is nil; pass inboxstore.New(work)",
+			cfg:  router.Config{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.NewMemory(work)},
+			want: "inboxstore: the store is nil; pass inboxstore.New(work)",
 		},
-		"of a nil outbox": {router.Config{Outbox: (*outboxstore.Store)(nil)}, "outboxstore: the store is nil; pass outboxstore.New(work)"},
-		"nil":             {router.Config{Inbox: inboxstore.New(nil)}, "uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx"},
+		"of a nil outbox": {
+			cfg:  router.Config{Outbox: (*outboxstore.Store)(nil)},
+			want: "outboxstore: the store is nil; pass outboxstore.New(work)",
+		},
+		"nil": {
+			cfg:  router.Config{Inbox: inboxstore.New(nil)},
+			want: "uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx",
+		},
 		"two": {
-			router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(other)},
-			"router: Outbox and Inbox use different units of work; use the same unit of work for both",
+			cfg:  router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(other)},
+			want: "router: Outbox and Inbox use different units of work; use the same unit of work for both",
 		},
 		"a third one": {
-			router.Config{UnitOfWork: other, Outbox: outboxstore.NewMemory(work)},
-			"router: Outbox and UnitOfWork use different units of work; use the same unit of work for both",
+			cfg:  router.Config{UnitOfWork: other, Outbox: outboxstore.NewMemory(work)},
+			want: "router: Outbox and UnitOfWork use different units of work; use the same unit of work for both",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -99,20 +127,17 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 
 // A14, A10: startup reports all handler settings that would fail or lose the first message.
 func TestA14_A10_StartChecks(t *testing.T) {
-	b := newBench(t, func(c *router.Config) {
-		c.Outbox = nil
-		c.Publisher = nil
-	})
-
+	b := newBench(t, withoutOutbox)
 	named := func(sub message.Subscriber) message.Subscriber {
 		return router.Configure(sub, router.SubscriberConfig{Consumer: "same"})
 	}
-	b.AddConsumerHandler("one", "in", named(b.subscriber()), nothing)
-	b.AddConsumerHandler("two", "in", named(b.subscriber()), nothing)
+	b.AddConsumerHandler("one", "in", named(b.subscriber()), doNothing)
+	b.AddConsumerHandler("two", "in", named(b.subscriber()), doNothing)
 	b.AddHandler("three", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
-	b.AddConsumerHandler("four", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableOutbox: router.On, EnableInbox: 9}), nothing)
+	invalid := router.SubscriberConfig{EnableOutbox: router.On, EnableInbox: 9}
+	b.AddConsumerHandler("four", "in", router.Configure(b.subscriber(), invalid), doNothing)
 	long := router.SubscriberConfig{Consumer: strings.Repeat("x", inbox.MaxID+1)}
-	b.AddConsumerHandler("five", "in", router.Configure(b.subscriber(), long), nothing)
+	b.AddConsumerHandler("five", "in", router.Configure(b.subscriber(), long), doNothing)
 
 	err := b.Run(t.Context())
 	for _, want := range []string{
@@ -131,66 +156,65 @@ func TestA14_A10_StartChecks(t *testing.T) {
 func TestA14_ConsumerNameThatIsTooLong(t *testing.T) {
 	b := newBench(t)
 	cfg := router.SubscriberConfig{Consumer: strings.Repeat("x", inbox.MaxID+1), EnableAccepted: router.Off}
-	b.AddConsumerHandler("long", "in", router.Configure(b.subscriber(), cfg), nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	b.AddConsumerHandler("long", "in", router.Configure(b.subscriber(), cfg), doNothing)
+
+	b.requireStartup(t)
 }
 
 func TestA14_SharedConsumerOnTheEmbeddedRouter(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"one", "two"} {
 		sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "same"})
-		b.Router.Router.AddNoPublisherHandler(name, "in", sub, nothing)
+		b.Router.Router.AddNoPublisherHandler(name, "in", sub, doNothing)
 	}
+
 	require.ErrorContains(t, b.Run(t.Context()), `the consumer name "same" of topic "in" is already used`)
 }
 
 // A10: startup cannot check the publisher of a handler on the embedded router. The delivery fails when that
 // handler returns a message, so nothing is lost.
 func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
-	b := newBench(t, func(c *router.Config) {
-		c.Outbox = nil
-		c.Publisher = nil
-	})
-
+	b := newBench(t, withoutOutbox)
 	b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
+
 	stop := testutil.Run(t, b)
 	b.publish(t, "in", "1")
-	b.awaitLog(t, "error", "router: the handler returned messages, but no outbox is in force for it") // alerts match this text
+	// Alerts match this text.
+	b.awaitLog(t, "error", "router: the handler returned messages, but no outbox is in force for it")
+
 	require.ErrorIs(t, middleware.ErrOutputWithoutOutbox, router.ErrOutputWithoutOutbox, "programs compare either")
 
 	stop()
 	require.False(t, b.handled(t, "h", "1"))
 }
 
-// A13: Auto depends on the transport, and explicit settings override it. Turning the inbox off for a broker logs a warning.
+// A13: Auto depends on the transport, and explicit settings override it. Turning the inbox off for a broker logs a
+// warning.
 func TestA13_Detection(t *testing.T) {
 	for name, c := range map[string]struct {
-		wrap             bool
-		router, per      router.Switch
-		deduped, warning bool
+		external           bool          // the GoChannel is wrapped, so that it counts as a broker
+		router, subscriber router.Switch // EnableInbox
+		deduped, warning   bool
 	}{
 		"GoChannel, auto":           {deduped: false},
 		"GoChannel, on":             {router: router.On, deduped: true},
-		"GoChannel, on per sub":     {router: router.Off, per: router.On, deduped: true},
-		"broker, auto":              {wrap: true, deduped: true},
-		"broker, off":               {wrap: true, router: router.Off, warning: true},
-		"broker, off per sub":       {wrap: true, per: router.Off, warning: true},
-		"broker, on over off":       {wrap: true, router: router.Off, per: router.On, deduped: true},
+		"GoChannel, on per sub":     {router: router.Off, subscriber: router.On, deduped: true},
+		"broker, auto":              {external: true, deduped: true},
+		"broker, off":               {external: true, router: router.Off, warning: true},
+		"broker, off per sub":       {external: true, subscriber: router.Off, warning: true},
+		"broker, on over off":       {external: true, router: router.Off, subscriber: router.On, deduped: true},
 		"GoChannel, off, no caveat": {router: router.Off},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, func(cfg *router.Config) { cfg.EnableInbox = c.router })
 			var sub message.Subscriber = b.broker
-			if c.wrap {
+			if c.external {
 				sub = b.subscriber()
 			}
 
 			seen := make(chan string, 3)
-			b.AddConsumerHandler("h", "in", router.Configure(sub, router.SubscriberConfig{EnableInbox: c.per}), func(msg *message.Message) error {
-				seen <- msg.UUID
-				return nil
-			})
+			sub = router.Configure(sub, router.SubscriberConfig{EnableInbox: c.subscriber})
+			b.AddConsumerHandler("h", "in", sub, sendIDTo(seen))
 
 			stop := testutil.Run(t, b)
 			for _, id := range []string{"twice", "twice", "last"} {

@@ -15,13 +15,13 @@ import (
 
 type ship struct{ Order string }
 
-// noting records the topics to which the forwarder publishes.
-type noting struct {
+// topicRecorder records the topics to which the forwarder publishes.
+type topicRecorder struct {
 	message.Publisher
 	topics chan string
 }
 
-func (n noting) Publish(topic string, messages ...*message.Message) error {
+func (n topicRecorder) Publish(topic string, messages ...*message.Message) error {
 	n.topics <- topic
 	return n.Publisher.Publish(topic, messages...)
 }
@@ -30,21 +30,26 @@ func (n noting) Publish(topic string, messages ...*message.Message) error {
 // back the command's writes. The reply is enqueued outside it, so it is still sent.
 func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 	topics := make(chan string, 10)
-	b := newBench(t, func(c *router.Config) { c.Publisher = noting{c.Publisher, topics} })
+	b := newBench(t, func(c *router.Config) { c.Publisher = topicRecorder{Publisher: c.Publisher, topics: topics} })
+
 	subscriber := func() (message.Subscriber, error) { return b.subscriber(), nil }
 	backend, err := requestreply.NewPubSubBackend[requestreply.NoResult](requestreply.PubSubBackendConfig{
 		Publisher: b.outbox.Publisher(),
 		SubscriberConstructor: func(requestreply.PubSubBackendSubscribeParams) (message.Subscriber, error) {
 			return subscriber()
 		},
-		GeneratePublishTopic:   func(requestreply.PubSubBackendPublishParams) (string, error) { return "replies", nil },
-		GenerateSubscribeTopic: func(requestreply.PubSubBackendSubscribeParams) (string, error) { return "replies", nil },
-		AckCommandErrors:       true,
+		GeneratePublishTopic: func(requestreply.PubSubBackendPublishParams) (string, error) { return "replies", nil },
+		GenerateSubscribeTopic: func(requestreply.PubSubBackendSubscribeParams) (string, error) {
+			return "replies", nil
+		},
+		AckCommandErrors: true,
 	}, requestreply.BackendPubsubJSONMarshaler[requestreply.NoResult]{})
 	require.NoError(t, err)
 
 	processor, err := cqrs.NewCommandProcessorWithConfig(b.Router.Router, cqrs.CommandProcessorConfig{
-		GenerateSubscribeTopic: func(cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return "commands", nil },
+		GenerateSubscribeTopic: func(cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) {
+			return "commands", nil
+		},
 		SubscriberConstructor: func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 			return subscriber()
 		},
@@ -52,16 +57,19 @@ func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 	})
 	require.NoError(t, err)
 
-	require.NoError(t, processor.AddHandlers(requestreply.NewCommandHandler("ship", backend, func(ctx context.Context, _ *ship) error {
+	failHalfway := func(ctx context.Context, _ *ship) error {
 		return b.cfg.UnitOfWork.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.outbox.Publisher().Publish("shipped", message.NewMessageWithContext(ctx, "half", nil)))
 			return errPlanned
 		})
-	})))
+	}
+	require.NoError(t, processor.AddHandlers(requestreply.NewCommandHandler("ship", backend, failHalfway)))
 
 	bus, err := cqrs.NewCommandBusWithConfig(b.broker, cqrs.CommandBusConfig{
-		GeneratePublishTopic: func(cqrs.CommandBusGeneratePublishTopicParams) (string, error) { return "commands", nil },
-		Marshaler:            cqrs.JSONMarshaler{},
+		GeneratePublishTopic: func(cqrs.CommandBusGeneratePublishTopicParams) (string, error) {
+			return "commands", nil
+		},
+		Marshaler: cqrs.JSONMarshaler{},
 	})
 	require.NoError(t, err)
 

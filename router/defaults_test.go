@@ -26,17 +26,24 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 
 	known := testutil.Defaults{}
 	known.Add("router.Config", cfg)
-	known.Add("router.SubscriberConfig", SubscriberConfig{Batch: 1, Lease: middleware.DefaultLease}) // without Batch nothing is shared
+	// Without Batch, nothing is shared.
+	known.Add("router.SubscriberConfig", SubscriberConfig{Batch: 1, Lease: middleware.DefaultLease})
 	known.Add("router.BatchConfig", BatchConfig{MaxMessages: middleware.DefaultBatch})
 	known.Add("router.Retry", cfg.Retry)
 	known.Add("router.Retention", cfg.Retention)
 
 	// Packages middleware and inboxstore apply these defaults.
-	for _, name := range []string{"Retry.Interval", "Retry.MaxInterval", "Config.Accepted.Workers", "Config.Accepted.HandleTimeout"} {
+	for _, name := range []string{
+		"Retry.Interval",
+		"Retry.MaxInterval",
+		"Config.Accepted.Workers",
+		"Config.Accepted.HandleTimeout",
+	} {
 		delete(known, "router."+name)
 	}
 
-	known.CompareReference(t, 45)
+	const atLeast = 45
+	known.CompareReference(t, atLeast)
 	known.CompareTables(t)
 	known.CompareText(t, "*.md")
 }
@@ -46,7 +53,12 @@ func triesByDefault(t *testing.T) int {
 	work := uow.NewMemory()
 	inbox := inboxstore.NewMemory(work)
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
-	r, err := New(Config{UnitOfWork: work, Inbox: inbox, EnableInbox: On, Retry: Retry{Interval: time.Millisecond, Pauses: []time.Duration{time.Hour}}}, nil)
+	r, err := New(Config{
+		UnitOfWork:  work,
+		Inbox:       inbox,
+		EnableInbox: On,
+		Retry:       Retry{Interval: time.Millisecond, Pauses: []time.Duration{time.Hour}},
+	}, nil)
 	require.NoError(t, err)
 
 	var tries atomic.Int64

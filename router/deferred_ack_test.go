@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -19,49 +18,53 @@ import (
 // A5: a handler written for a bare subscriber may call Ack or Nack. The broker receives neither until the
 // transaction has committed or rolled back.
 func TestA5_HandlerThatAnswersByItself(t *testing.T) {
-	for name, answer := range map[string]func(*message.Message) bool{"ack": (*message.Message).Ack, "nack": (*message.Message).Nack} {
+	for name, answer := range map[string]func(*message.Message) bool{
+		"ack":  (*message.Message).Ack,
+		"nack": (*message.Message).Nack,
+	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t, pauses(time.Millisecond))
+			b := newBench(t, withPauses(time.Millisecond))
 			in := make(chan *message.Message)
-			acked := make(chan bool, 4)
+			acked := make(chan bool, 4) // whether the broker had an ack or a nack while the handler ran
+			settled := make(chan struct{}, 4)
 
-			settled := make(chan bool, 4)
 			runs := 0
 			var msg *message.Message
-			b.AddHandler("h", "in", fake.Subscriber(in), "out", b.broker, func(own *message.Message) ([]*message.Message, error) {
-				runs++
-				if runs < 3 {
-					answer(own)
-				}
-
-				select {
-				case <-msg.Acked():
-					acked <- true
-				case <-msg.Nacked():
-					acked <- true
-				default:
-					acked <- false
-				}
-
-				go func() { // background work that waits for the ack or nack
-					select {
-					case <-own.Acked():
-					case <-own.Nacked():
+			b.AddHandler("h", "in", fake.Subscriber(in), "out", b.broker,
+				func(own *message.Message) ([]*message.Message, error) {
+					runs++
+					if runs < 3 {
+						answer(own)
 					}
-					settled <- true
-				}()
 
-				if runs == 1 {
-					return nil, errPlanned
-				}
+					select {
+					case <-msg.Acked():
+						acked <- true
+					case <-msg.Nacked():
+						acked <- true
+					default:
+						acked <- false
+					}
 
-				return []*message.Message{own}, nil // forward the message unchanged
-			})
+					go func() { // background work that waits for the ack or nack
+						select {
+						case <-own.Acked():
+						case <-own.Nacked():
+						}
+						settled <- struct{}{}
+					}()
+
+					if runs == 1 {
+						return nil, errPlanned
+					}
+
+					return []*message.Message{own}, nil // forward the message unchanged
+				})
 
 			out, err := b.broker.Subscribe(t.Context(), "out")
 			require.NoError(t, err)
-			stop := testutil.Run(t, b)
 
+			stop := testutil.Run(t, b)
 			for runs < 2 || (name == "nack" && runs < 3) {
 				msg = message.NewMessage("m", []byte("{}"))
 				in <- msg
@@ -71,7 +74,9 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 				case <-msg.Nacked():
 				}
 
-				assert.False(t, testutil.Receive(t, "the handler's run", acked), "the broker had its answer before the work was committed")
+				acknowledged := testutil.Receive(t, "the handler's run", acked)
+				assert.False(t, acknowledged, "the broker had its answer before the work was committed")
+
 				testutil.Receive(t, "the handler's background work", settled)
 			}
 
@@ -80,6 +85,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 
 			forwarded.Ack()
 			stop()
+
 			assert.True(t, b.handled(t, "h", "m"))
 		})
 	}
@@ -92,8 +98,8 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 		t.Run(fmt.Sprint("named ", named), func(t *testing.T) {
 			b := newBench(t)
 			p := fake.NewPartition("", "after")
-			runs := newRuns("after", nil)
 			p.NoPayload = true
+			runs := newRunRecorder(runPlan{last: "after"})
 
 			cfg := router.SubscriberConfig{}
 			if named {
@@ -104,8 +110,8 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 			stop := testutil.Run(t, b)
 			testutil.Receive(t, "the last message's success", runs.done)
 			stop()
-			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-			require.NoError(t, err)
+
+			dead := b.listDead(t)
 
 			if named {
 				assert.Equal(t, []string{"", "after"}, runs.got())
@@ -127,11 +133,13 @@ func TestC2_MessageThatIsHandedOnKeepsItsDetails(t *testing.T) {
 	b.AddHandler("h", "in", fake.Subscriber(in), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 		return []*message.Message{msg}, nil
 	})
+
 	stop := testutil.Run(t, b)
+
 	msg := message.NewMessage("m", []byte("{}"))
 	outboxstore.SetOrderingKey(msg, "customer 7")
 	in <- msg
-	testutil.Receive(t, "the ack", msg.Acked())
+	testutil.Receive(t, "the message's ack", msg.Acked())
 	stop()
 
 	rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})

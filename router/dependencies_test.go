@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -18,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/ThreeDotsLabs/watermill/components/delay"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/go-sql-driver/mysql"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/lib/pq"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -42,18 +42,24 @@ func (d rejectingDriver) unitOfWork(t *testing.T, sqlDialect dialect.Dialect) *u
 }
 
 func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
-	changedMySQL := rejectingDriver{err: &mysql.MySQLError{Text: "Error 1054: Unknown column"}}.unitOfWork(t, dialect.MySQL)
-	changedPQ := rejectingDriver{&pq.Conn{}, errPlanned}.unitOfWork(t, dialect.Postgres)
+	changedMySQL := rejectingDriver{err: &mysql.MySQLError{Text: "Error 1054: Unknown column"}}.unitOfWork(t,
+		dialect.MySQL)
+	changedPQ := rejectingDriver{Conn: &pq.Conn{}, err: errPlanned}.unitOfWork(t, dialect.Postgres)
+
 	for name, c := range map[string]struct {
 		work  *uow.UnitOfWork
 		pool  any
 		slog  bool
 		cause string // "" if the router starts
 	}{
-		"MySQL error":             {work: changedMySQL, cause: "field Number"},
-		"pq connection":           {work: changedPQ, cause: "no field c"},
-		"connector renamed":       {work: uow.NewMemory(), pool: &struct{}{}, cause: "no field connector"},
-		"connector type":          {work: uow.NewMemory(), pool: &struct{ connector *int }{}, cause: "not a driver.Connector"},
+		"MySQL error":       {work: changedMySQL, cause: "field Number"},
+		"pq connection":     {work: changedPQ, cause: "no field c"},
+		"connector renamed": {work: uow.NewMemory(), pool: &struct{}{}, cause: "no field connector"},
+		"connector type": {
+			work:  uow.NewMemory(),
+			pool:  &struct{ connector *int }{},
+			cause: "not a driver.Connector",
+		},
 		"slog adapter":            {work: uow.NewMemory(), slog: true, cause: "slog.Logger"},
 		"notifications off":       {work: changedPQ.WithoutNotifications(), cause: "half-open"},
 		"unknown MySQL driver":    {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.MySQL)},
@@ -76,8 +82,8 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 			require.NoError(t, err)
 
 			if c.cause == "" {
-				stop := testutil.Run(t, b)
-				stop()
+				b.requireStartup(t)
+
 				require.NotContains(t, b.log.String(), "dependency_unreadable")
 				return
 			}
@@ -92,13 +98,14 @@ func TestC5_ChangedDelayPublisherPublishesNothingEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		add := func(b *bench) *bench {
 			runs := 0
-			b.AddHandler("h", "in", b.subscriber(), "out", delay.Publisher{Publisher: b.broker}, func(msg *message.Message) ([]*message.Message, error) {
-				runs++
-				if runs == 1 {
-					return message.Messages{message.NewMessage("early", nil)}, nil
-				}
-				return message.Messages{delayedMessage(msg.Context(), "delayed", 2)}, nil
-			})
+			b.AddHandler("h", "in", b.subscriber(), "out", delay.Publisher{Publisher: b.broker},
+				func(msg *message.Message) ([]*message.Message, error) {
+					runs++
+					if runs == 1 {
+						return message.Messages{message.NewMessage("early", nil)}, nil
+					}
+					return message.Messages{delayedMessage(msg.Context(), "delayed", 2*time.Hour)}, nil
+				})
 
 			return b
 		}
@@ -106,10 +113,13 @@ func TestC5_ChangedDelayPublisherPublishesNothingEarly(t *testing.T) {
 		b := add(newBench(t, func(c *router.Config) { c.Retry.Tries = 2 }))
 		require.Equal(t, map[string]int{"delayed": 2}, b.delayHours(t, message.NewMessage("in", nil)))
 		require.Equal(t, 1, b.log.Count("error", "dependency_unreadable", "PublisherConfig"))
-		require.ErrorContains(t, add(newBench(t, strict())).failedStartup(t), "dependency_unreadable")
+
+		rejecting := add(newBench(t, strict()))
+		require.ErrorContains(t, rejecting.failedStartup(t), "dependency_unreadable")
 	})
 }
 
+// replace sets a variable until the test ends.
 func replace[T any](t *testing.T, variable *T, value T) {
 	original := *variable
 	t.Cleanup(func() { *variable = original })
@@ -121,6 +131,7 @@ func TestA27_StrictRejectsAChangedRouterTransactionOrContext(t *testing.T) {
 	replace[any](t, router.SampleTx, &struct{ pool *sql.DB }{})
 	replace(t, router.EmbeddedRouter, func(*router.Router) any { return &struct{ chain []any }{} })
 	replace(t, &introspect.CheckContexts, func() error { return fmt.Errorf("context is %w", introspect.ErrUnreadable) })
+
 	b := newBench(t, strict())
 	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
 

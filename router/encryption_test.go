@@ -102,14 +102,18 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 
 			messages := 1
 			require.NoError(t, h.Work.Do(t.Context(), func(ctx context.Context) error {
-				return h.Outbox.Publisher().Publish("requested", message.NewMessageWithContext(ctx, "published", keys.encrypt([]byte(confidential))))
+				payload := keys.encrypt([]byte(confidential))
+				return h.Outbox.Publisher().Publish("requested",
+					message.NewMessageWithContext(ctx, "published", payload))
 			}))
 
 			if place != "subscriber wrapper" { // accepted messages bypass the subscriber
 				messages++
 				_, err := h.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
 					Consumer: "payouts",
-					Envelope: outboxstore.Envelope{Message: message.NewMessage("accepted", keys.encrypt([]byte(confidential)))},
+					Envelope: outboxstore.Envelope{
+						Message: message.NewMessage("accepted", keys.encrypt([]byte(confidential))),
+					},
 				})
 				require.NoError(t, err)
 			}
@@ -119,7 +123,6 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 			assert.Equal(t, leaks, tablesWithPlaintext(t, h.DB), "retrying")
 
 			require.ErrorIs(t, h.Advance(time.Hour), unavailable)
-
 			dead := h.Dead()
 			require.Len(t, dead, messages)
 			assert.Equal(t, leaks, tablesWithPlaintext(t, h.DB), "dead")
@@ -144,7 +147,7 @@ func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 
 	h := routertest.New(t, router.Config{Strict: true})
 	keys := newKeyring(t)
-	h.Router.AddConsumerHandler("payouts", "requested", h.Subscriber, func(*message.Message) error { return nil })
+	h.Router.AddConsumerHandler("payouts", "requested", h.Subscriber, doNothing)
 
 	publish := func(id string, payload []byte) error {
 		return h.Work.Do(t.Context(), func(ctx context.Context) error {
@@ -157,15 +160,19 @@ func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 	first := keys.encrypt([]byte(confidential))
 	second := keys.encrypt([]byte(confidential))
 
+	// The producer may repeat a message with the same ciphertext.
 	require.NoError(t, publish("1", first))
 	require.NoError(t, publish("1", first))
 
+	// Another ciphertext is a duplicate under a new ID, and a conflict under the same ID.
 	require.NoError(t, publish("2", second))
 	require.ErrorIs(t, publish("1", second), outboxstore.ErrConflict)
 	require.Len(t, h.Published("requested"), 1)
 
 	require.NoError(t, h.Deliver("requested", message.NewMessage("1", first)))
 	require.Empty(t, h.Dead())
+
+	// For the consumer, another ciphertext is a reused ID.
 	require.ErrorContains(t, h.Deliver("requested", message.NewMessage("1", second)), "message_id_reused")
 
 	dead := h.Dead()

@@ -1,7 +1,6 @@
 package router_test
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,16 +11,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// parting is a subscriber that discards nacked messages, but can requeue a message on request.
-type parting struct {
+// requeuingSubscriber is a subscriber that discards nacked messages, but can requeue a message on request.
+type requeuingSubscriber struct {
 	fake.Subscriber
 	back chan string
 }
 
-func (p parting) GiveBack(msg *message.Message) {
+func (p requeuingSubscriber) GiveBack(msg *message.Message) {
 	p.back <- msg.UUID
 	msg.Nack()
 }
@@ -37,13 +35,13 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	back := make(chan string, 10)
 	b.occupy(t, "h", "kept from it")
 
-	started := make(chan bool)
-	finish := make(chan bool)
-	b.AddConsumerHandler("h", "in", parting{in, back}, func(msg *message.Message) error {
+	started := make(chan struct{})
+	finish := make(chan struct{})
+	b.AddConsumerHandler("h", "in", requeuingSubscriber{Subscriber: in, back: back}, func(msg *message.Message) error {
 		if msg.UUID == "failed" {
 			return errPlanned
 		}
-		started <- true
+		started <- struct{}{}
 		<-finish
 		return nil
 	})
@@ -53,17 +51,17 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	for _, id := range []string{"failed", "kept from it"} {
 		msg := message.NewMessage(id, []byte("{}"))
 		in <- msg
-		testutil.Receive(t, "the nack", msg.Nacked())
+		testutil.Receive(t, "the message's nack", msg.Nacked())
 	}
-
 	require.Equal(t, "kept from it", testutil.Receive(t, "a requeued message", back))
 
+	// The router begins to close while a handler runs, and another message arrives.
 	begun := message.NewMessage("begun", []byte("{}"))
 	late := message.NewMessage("late", []byte("{}"))
 	in <- begun
 	testutil.Receive(t, "the handler's start", started)
-	closed := make(chan error, 1)
 
+	closed := make(chan error, 1)
 	go func() { closed <- b.Close() }()
 	b.awaitLog(t, "info", "Closing router")
 
@@ -74,16 +72,19 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	require.NoError(t, testutil.Receive(t, "the result of Close", closed))
 	require.NoError(t, running.Wait())
 	testutil.Receive(t, "the running message's ack", begun.Acked())
+
 	require.Empty(t, back)
 }
 
-// partingAround is a custom wrapper that can requeue the messages of another subscriber.
-type partingAround struct {
+// requeuingWrapper is a custom wrapper that can requeue the messages of another subscriber.
+type requeuingWrapper struct {
 	message.Subscriber
 	back chan string
 }
 
-func (p partingAround) GiveBack(msg *message.Message) { parting{back: p.back}.GiveBack(msg) }
+func (p requeuingWrapper) GiveBack(msg *message.Message) {
+	requeuingSubscriber{back: p.back}.GiveBack(msg)
+}
 
 // A19: the router requeues through the wrapper, even if it wraps a Configure subscriber that cannot requeue.
 func TestA19_WrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
@@ -96,12 +97,15 @@ func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	in := make(chan *message.Message)
 	back := make(chan string, 1)
 	configured := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Consumer: "c"})
-	b.AddConsumerHandler("h", "in", partingAround{configured, back}, nothing)
+	b.AddConsumerHandler("h", "in", requeuingWrapper{Subscriber: configured, back: back}, doNothing)
+
 	stop := testutil.Run(t, b)
+
 	msg := message.NewMessage("kept from it", []byte("{}"))
 	in <- msg
-	testutil.Receive(t, "the nack", msg.Nacked())
+	testutil.Receive(t, "the message's nack", msg.Nacked())
 	stop()
+
 	require.Len(t, back, 1, "messages that were given back")
 }
 
@@ -112,16 +116,21 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 			b := newBench(t)
 			in := make(chan *message.Message)
 			back := make(chan string)
-			b.AddConsumerHandler("h", "in", parting{in, back}, func(*message.Message) error { t.Error("it was handled"); return nil })
+			b.AddConsumerHandler("h", "in", requeuingSubscriber{Subscriber: in, back: back},
+				func(*message.Message) error {
+					t.Error("it was handled")
+					return nil
+				})
+
 			running, err := testutil.Start(t.Context(), b)
 			require.NoError(t, err)
 			in <- message.NewMessage("", nil) // requeuing this empty message blocks the subscription
 			synctest.Wait()
+
 			closed := make(chan error, 1)
 			go func() { closed <- b.Close() }()
 			synctest.Wait()
 			in <- message.NewMessage("late", []byte("{}"))
-
 			synctest.Wait()
 			require.Empty(t, testutil.Receive(t, "a requeued message", back))
 			require.Equal(t, "late", testutil.Receive(t, "a requeued message", back))
@@ -132,29 +141,33 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 	})
 }
 
-// deadLettering is an ordered subscriber whose nack discards a message.
-type deadLettering struct{ parting }
+// deadLetteringSubscriber is an ordered subscriber whose nack discards a message.
+type deadLetteringSubscriber struct{ requeuingSubscriber }
 
-func (deadLettering) InOrder() bool        { return true }
-func (deadLettering) DeadLetters(int) bool { return true }
+func (deadLetteringSubscriber) InOrder() bool        { return true }
+func (deadLetteringSubscriber) DeadLetters(int) bool { return true }
 
 // B6, A20: a held message is requeued at its hold limit and at shutdown, even if a nack would discard it.
 func TestB6_A20_HeldMessageIsNotDeadLettered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, pauses(time.Hour))
+		b := newBench(t, withPauses(time.Hour))
 		in := make(chan *message.Message)
 		back := make(chan string, 2)
 
 		// With a Joiner, a failed message stays unacked instead of moving to the retry queue.
-		noTransaction := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
-		subscriber := router.Configure(deadLettering{parting{in, back}}, router.SubscriberConfig{Joiner: noTransaction})
-		b.AddConsumerHandler("h", "in", subscriber, func(*message.Message) error { return errPlanned })
+		subscriber := router.Configure(deadLetteringSubscriber{requeuingSubscriber{Subscriber: in, back: back}},
+			router.SubscriberConfig{Joiner: noTransaction})
+		b.AddConsumerHandler("h", "in", subscriber, alwaysFail)
+
 		stop := testutil.Run(t, b)
+
 		in <- message.NewMessage("hold limit", nil)
 		time.Sleep(20 * time.Minute)
 		in <- message.NewMessage("shutdown", nil)
 		time.Sleep(time.Second)
 		stop()
-		require.Equal(t, []string{"hold limit", "shutdown"}, []string{testutil.Receive(t, "a requeued message", back), testutil.Receive(t, "a requeued message", back)})
+
+		require.Equal(t, "hold limit", testutil.Receive(t, "a requeued message", back))
+		require.Equal(t, "shutdown", testutil.Receive(t, "a requeued message", back))
 	})
 }

@@ -20,13 +20,15 @@ import (
 func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 	poison := make(fake.Sink, 2)
 	b := newBench(t)
-	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
-	stop := testutil.Run(t, b)
+	b.AddConsumerHandler("first", "other", b.subscriber(), doNothing)
+
+	testutil.Run(t, b)
+
 	queue, err := wm.PoisonQueue(poison, "poison")
 	require.NoError(t, err)
 
 	for _, name := range []string{"late", "later"} {
-		b.Router.Router.AddNoPublisherHandler(name, name, b.subscriber(), func(*message.Message) error { return errPlanned }).AddMiddleware(queue)
+		b.Router.Router.AddNoPublisherHandler(name, name, b.subscriber(), alwaysFail).AddMiddleware(queue)
 		require.NoError(t, b.RunHandlers(t.Context()))
 	}
 
@@ -35,20 +37,23 @@ func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 		testutil.Receive(t, "the message on the poison topic", poison)
 		require.False(t, b.handled(t, name, "1"), "its replay would be skipped")
 	}
-
-	stop()
 }
 
-// B6: if Watermill hides the subscriber of an embedded handler, the router warns at startup and still deduplicates. Configure fixes it.
+// B6: if Watermill hides the subscriber of an embedded handler, the router warns at startup and still deduplicates.
+// Configure fixes it.
 func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	b := newBench(t)
 	b.HideSubscribers()
-	handled := make(chan bool, 1)
-	handler := func(*message.Message) error { handled <- true; return nil }
+	handled := make(chan struct{}, 1)
+	handler := func(*message.Message) error {
+		handled <- struct{}{}
+		return nil
+	}
 	b.Router.Router.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
-	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
-	stop := testutil.Run(t, b)
+	subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{})
+	b.Router.Router.AddNoPublisherHandler("known", "b", subscriber, handler)
 
+	stop := testutil.Run(t, b)
 	const warning = "WARNING: this version of Watermill hides a handler"
 	require.Equal(t, 1, b.log.Count("error", warning, "router.Configure", "topic=a"), "%s", b.log)
 
@@ -64,20 +69,20 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	require.True(t, b.handled(t, "unknown", "2"))
 }
 
-// silent is a subscriber whose Subscribe blocks until Close, as if the broker did not respond.
-type silent struct {
+// unresponsiveSubscriber is a subscriber whose Subscribe blocks until Close, as if the broker did not respond.
+type unresponsiveSubscriber struct {
 	message.Subscriber
 	asked  chan struct{}
 	closed chan struct{}
 }
 
-func (s silent) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (s unresponsiveSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	close(s.asked)
 	<-s.closed // ignores ctx
 	return nil, ctx.Err()
 }
 
-func (s silent) Close() error {
+func (s unresponsiveSubscriber) Close() error {
 	close(s.closed)
 	return nil
 }
@@ -87,14 +92,14 @@ func TestD5_EndWhileSubscribing(t *testing.T) {
 	for name, byClose := range map[string]bool{"context": false, "Close": true} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
-			s := silent{asked: make(chan struct{}), closed: make(chan struct{})}
-			b.AddConsumerHandler("h", "in", s, nothing)
+			s := unresponsiveSubscriber{asked: make(chan struct{}), closed: make(chan struct{})}
+			b.AddConsumerHandler("h", "in", s, doNothing)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
 			ended := make(chan error, 1)
 			go func() { ended <- b.Run(ctx) }()
-			<-s.asked
+			testutil.Receive(t, "the call of Subscribe", s.asked)
 
 			if byClose {
 				go func() { _ = b.Close() }()
@@ -107,22 +112,22 @@ func TestD5_EndWhileSubscribing(t *testing.T) {
 	}
 }
 
-// unguarded is a subscriber whose Close must not run concurrently with Subscribe, like Watermill's decorators and
-// SQL subscriber.
-type unguarded struct {
+// unguardedSubscriber is a subscriber whose Close must not run concurrently with Subscribe, like Watermill's decorators
+// and SQL subscriber.
+type unguardedSubscriber struct {
 	message.Subscriber
 	asked    chan struct{}
 	returned bool
 }
 
-func (s *unguarded) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (s *unguardedSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	close(s.asked)
 	<-ctx.Done()
 	s.returned = true
 	return nil, ctx.Err()
 }
 
-func (s *unguarded) Close() error {
+func (s *unguardedSubscriber) Close() error {
 	if !s.returned {
 		return errors.New("closed while it subscribes")
 	}
@@ -131,14 +136,14 @@ func (s *unguarded) Close() error {
 
 func TestSubscribersAreNotClosedWhileTheySubscribe(t *testing.T) {
 	b := newBench(t)
-	s := &unguarded{asked: make(chan struct{})}
-	b.AddConsumerHandler("h", "in", s, nothing)
+	s := &unguardedSubscriber{asked: make(chan struct{})}
+	b.AddConsumerHandler("h", "in", s, doNothing)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(ctx) }()
-	<-s.asked
+	testutil.Receive(t, "the call of Subscribe", s.asked)
 	cancel()
 
 	require.NoError(t, testutil.Receive(t, "the result of Run", ended))

@@ -15,18 +15,19 @@ func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, err := New(Config{UnitOfWork: uow.NewMemory()}, nil)
 		require.NoError(t, err)
-		s := (&guard{router: r}).newSubscription(t.Context(), "orders")
-		stored := make(chan *message.Message)
-		defer s.cancel()
 
+		s := (&guard{router: r}).newSubscription(t.Context(), "orders")
+		defer s.cancel()
+		stored := make(chan *message.Message)
 		s.storedIn = stored
 		s.request.spec.name = "billing"
 		s.registerHealthChecks()
+
 		go s.pump(t.Context())
 		synctest.Wait()
 		require.NoError(t, r.Live())
-		close(stored)
 
+		close(stored)
 		synctest.Wait()
 		require.ErrorContains(t, r.Live(), `handler "billing"`)
 	})

@@ -55,9 +55,13 @@ type connectedSubscriber struct {
 
 func (s connectedSubscriber) IsConnected() bool { return s.connected() }
 
+// appendToOutbox enqueues n messages.
 func appendToOutbox(t *testing.T, b *bench, n int) {
 	for i := range n {
-		_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "out", Message: message.NewMessage(fmt.Sprint("m", i), nil)})
+		_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{
+			Topic:   "out",
+			Message: message.NewMessage(fmt.Sprint("m", i), nil),
+		})
 		require.NoError(t, err)
 	}
 }
@@ -70,12 +74,16 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 				gate := make(chan struct{})
 				finish := make(chan struct{})
 				gated := fake.BeforeSubscribe(b.broker, func(context.Context) { <-gate })
-				b.AddConsumerHandler("billing", "orders", gated, func(*message.Message) error { <-finish; return nil })
+				b.AddConsumerHandler("billing", "orders", gated, func(*message.Message) error {
+					<-finish
+					return nil
+				})
 
 				notReady := func(cause string) {
 					t.Helper()
 					synctest.Wait()
 					require.NoError(t, b.Live())
+
 					require.ErrorContains(t, b.Ready(t.Context()), cause)
 				}
 
@@ -87,6 +95,7 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 				result := make(chan error, 1)
 				go func() { result <- b.Run(ctx) }()
 				notReady("has not started")
+
 				close(gate)
 				testutil.AwaitRunning(t, b, result)
 				require.NoError(t, b.Ready(t.Context()))
@@ -103,6 +112,7 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 				notReady("shutting down")
 				close(finish)
 				require.NoError(t, <-result)
+
 				require.ErrorContains(t, b.Live(), "has stopped")
 				require.ErrorContains(t, b.Ready(t.Context()), "has stopped")
 				require.Equal(t, 1, b.log.Count("info", "Router is not ready because of shutdown"))
@@ -117,13 +127,14 @@ func TestA25_EndedSubscriptionFailsLiveness(t *testing.T) {
 		b := newBench(t)
 		ending := newPingedBroker()
 		stopping := newPingedBroker()
-		b.AddConsumerHandler("audit", "orders", b.subscriber(), nothing)
-		b.Router.Router.AddNoPublisherHandler("billing", "orders", ending, nothing)
-		shipping := b.AddConsumerHandler("shipping", "orders", stopping, nothing)
+		b.AddConsumerHandler("audit", "orders", b.subscriber(), doNothing)
+		b.Router.Router.AddNoPublisherHandler("billing", "orders", ending, doNothing)
+		shipping := b.AddConsumerHandler("shipping", "orders", stopping, doNothing)
+
 		testutil.Run(t, b)
 
 		shipping.Stop()
-		<-shipping.Stopped()
+		testutil.Receive(t, "the handler to stop", shipping.Stopped())
 		stopping.fail(errBrokerDown)
 		require.NoError(t, b.Ready(t.Context()), "a stopped handler is neither a failure nor checked")
 
@@ -132,10 +143,12 @@ func TestA25_EndedSubscriptionFailsLiveness(t *testing.T) {
 		require.EqualError(t, b.Live(), `router: a subscription has ended: handler "billing"`)
 		require.Equal(t, b.Live(), b.Ready(t.Context()))
 
-		b.AddConsumerHandler("shipping", "orders", b.subscriber(), nothing)
+		// Only a new handler with the same name clears the failure.
+		b.AddConsumerHandler("shipping", "orders", b.subscriber(), doNothing)
 		require.NoError(t, b.RunHandlers(t.Context()))
+
 		require.Error(t, b.Live(), "another handler does not clear the failure")
-		b.AddConsumerHandler("billing", "orders", b.subscriber(), nothing)
+		b.AddConsumerHandler("billing", "orders", b.subscriber(), doNothing)
 		require.NoError(t, b.RunHandlers(t.Context()))
 		require.NoError(t, b.Ready(t.Context()))
 	})
@@ -148,6 +161,7 @@ func TestA25_FailedWorkerFailsLiveness(t *testing.T) {
 		})
 		go func() { assert.Panics(t, func() { _ = b.Run(t.Context()) }) }()
 		testutil.AwaitRunning(t, b, nil)
+
 		appendToOutbox(t, b, 1)
 		time.Sleep(time.Minute)
 		require.ErrorContains(t, b.Live(), "a background worker has failed: forwarder: broken publisher")
@@ -161,64 +175,96 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 	consume := func(wrap func(*pingedBroker) message.Subscriber) func(*testing.T, *pingedBroker) *bench {
 		return func(t *testing.T, broker *pingedBroker) *bench {
 			b := newBench(t)
-			b.AddConsumerHandler("billing", "orders", wrap(broker), nothing)
+			b.AddConsumerHandler("billing", "orders", wrap(broker), doNothing)
 			return b
+		}
+	}
+
+	withCQRS := func(t *testing.T, broker *pingedBroker) *bench {
+		b := newBench(t)
+		processor, err := cqrs.NewEventProcessorWithConfig(b.Router.Router, cqrs.EventProcessorConfig{
+			GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) {
+				return "orders", nil
+			},
+			SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
+				return broker, nil
+			},
+			Marshaler: cqrs.JSONMarshaler{},
+		})
+		require.NoError(t, err)
+
+		handler := cqrs.NewEventHandler("billing", func(context.Context, *orderPlaced) error { return nil })
+		require.NoError(t, processor.AddHandlers(handler))
+		return b
+	}
+
+	configure := func(change func(*router.Config, *pingedBroker)) func(*testing.T, *pingedBroker) *bench {
+		return func(t *testing.T, broker *pingedBroker) *bench {
+			return newBench(t, func(c *router.Config) { change(c, broker) })
 		}
 	}
 
 	for name, test := range map[string]struct {
 		setup func(*testing.T, *pingedBroker) *bench
-		names string
+		names string // the component in the error of Ready
 	}{
-		"subscriber": {consume(func(b *pingedBroker) message.Subscriber { return b }), `handler "billing"`},
-		"wrapped subscriber": {consume(func(b *pingedBroker) message.Subscriber {
-			return router.Parallel(router.Configure(wrapped{b}, router.SubscriberConfig{}), 2)
-		}), `handler "billing"`},
-		"IsConnected": {consume(func(b *pingedBroker) message.Subscriber {
-			return connectedSubscriber{b.GoChannel, func() bool { return b.Ping(context.Background()) == nil }}
-		}), `handler "billing"`},
-		"cqrs": {func(t *testing.T, broker *pingedBroker) *bench {
-			b := newBench(t)
-			processor, err := cqrs.NewEventProcessorWithConfig(b.Router.Router, cqrs.EventProcessorConfig{
-				GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return "orders", nil },
-				SubscriberConstructor:  func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) { return broker, nil },
-				Marshaler:              cqrs.JSONMarshaler{},
-			})
-			require.NoError(t, err)
-			require.NoError(t, processor.AddHandlers(cqrs.NewEventHandler("billing", func(context.Context, *orderPlaced) error { return nil })))
-
-			return b
-		}, `handler "billing"`},
-		"wrapped publisher": {func(t *testing.T, broker *pingedBroker) *bench {
-			return newBench(t, func(c *router.Config) { c.Publisher = wrappedPublisher{broker} })
-		}, "Config.Publisher"},
-		"route": {func(t *testing.T, broker *pingedBroker) *bench {
-			return newBench(t, func(c *router.Config) { c.Routes = []router.Route{{Topics: []string{"audit"}, Publisher: broker}} })
-		}, `route "audit"`},
-		"dead-letter publisher": {func(t *testing.T, broker *pingedBroker) *bench {
-			return newBench(t, func(c *router.Config) { c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: broker} })
-		}, "DeadLetter.Publisher"},
+		"subscriber": {
+			setup: consume(func(b *pingedBroker) message.Subscriber { return b }),
+			names: `handler "billing"`,
+		},
+		"wrapped subscriber": {
+			setup: consume(func(b *pingedBroker) message.Subscriber {
+				return router.Parallel(router.Configure(wrapped{b}, router.SubscriberConfig{}), 2)
+			}),
+			names: `handler "billing"`,
+		},
+		"IsConnected": {
+			setup: consume(func(b *pingedBroker) message.Subscriber {
+				connected := func() bool { return b.Ping(context.Background()) == nil }
+				return connectedSubscriber{Subscriber: b.GoChannel, connected: connected}
+			}),
+			names: `handler "billing"`,
+		},
+		"cqrs": {setup: withCQRS, names: `handler "billing"`},
+		"wrapped publisher": {
+			setup: configure(func(c *router.Config, b *pingedBroker) { c.Publisher = wrappedPublisher{b} }),
+			names: "Config.Publisher",
+		},
+		"route": {
+			setup: configure(func(c *router.Config, b *pingedBroker) {
+				c.Routes = []router.Route{routeTo(b, "audit")}
+			}),
+			names: `route "audit"`,
+		},
+		"dead-letter publisher": {
+			setup: configure(func(c *router.Config, b *pingedBroker) {
+				c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: b}
+			}),
+			names: "DeadLetter.Publisher",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				broker := newPingedBroker()
 				b := test.setup(t, broker)
+
 				testutil.Run(t, b)
 				require.NoError(t, b.Ready(t.Context()))
-				broker.fail(errBrokerDown)
 
+				broker.fail(errBrokerDown)
 				for range 3 {
 					require.ErrorContains(t, b.Ready(t.Context()), test.names)
 				}
 
 				require.NoError(t, b.Live())
-				broker.fail(nil)
 
+				broker.fail(nil)
 				for range 3 {
 					require.NoError(t, b.Ready(t.Context()))
 				}
 
-				require.Equal(t, 1, b.log.Count("info", "WARNING: the router is not ready", "a broker is unavailable"), b.log)
+				require.Equal(t, 1,
+					b.log.Count("info", "WARNING: the router is not ready", "a broker is unavailable"), b.log)
 				require.Equal(t, 2, b.log.Count("info", "Router is ready"), b.log)
 			})
 		})
@@ -230,19 +276,26 @@ func TestA25_PingThatHangsOrPanics(t *testing.T) {
 		broker := newPingedBroker()
 		release := make(chan struct{})
 		defer close(release)
+
 		b := newBench(t, func(c *router.Config) { c.Publisher = broker })
-		b.AddConsumerHandler("billing", "orders", broker, nothing)
-		b.AddConsumerHandler("shipping", "orders", broker, nothing)
+		b.AddConsumerHandler("billing", "orders", broker, doNothing)
+		b.AddConsumerHandler("shipping", "orders", broker, doNothing)
+
 		testutil.Run(t, b)
 
 		broker.onPing(func() error { panic("broken ping") })
 		require.ErrorContains(t, b.Ready(t.Context()), "broken ping")
 		require.EqualValues(t, 1, broker.pings.Swap(0), "a shared broker is pinged once")
 
-		broker.onPing(func() error { <-release; return nil })
+		broker.onPing(func() error {
+			<-release
+			return nil
+		})
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
+
 		require.ErrorIs(t, b.Ready(canceled), context.Canceled)
+
 		var probes sync.WaitGroup
 		for range 20 {
 			probes.Go(func() {
@@ -254,6 +307,7 @@ func TestA25_PingThatHangsOrPanics(t *testing.T) {
 			})
 		}
 		probes.Wait()
+
 		require.EqualValues(t, 3, broker.pings.Load(), "in 50 s, the stuck call is replaced after 10 s and 30 s")
 
 		broker.fail(nil)
@@ -263,7 +317,10 @@ func TestA25_PingThatHangsOrPanics(t *testing.T) {
 }
 
 func TestA25_ForwarderReportsAnOutage(t *testing.T) {
-	for name, failure := range map[string]error{"classified": outboxstore.Unavailable(errBrokerDown), "unclassified": errBrokerDown} {
+	for name, failure := range map[string]error{
+		"classified":   outboxstore.Unavailable(errBrokerDown),
+		"unclassified": errBrokerDown,
+	} {
 		for _, replica := range []string{"this replica", "another replica"} {
 			t.Run(name+"/"+replica, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -281,6 +338,7 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 
 					testutil.Run(t, b)
 					require.NoError(t, b.Ready(t.Context()))
+
 					appendToOutbox(t, b, 12)
 					time.Sleep(2 * time.Minute)
 
@@ -294,7 +352,8 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 					if replica == "this replica" {
 						recovered.Store(true)
 					} else {
-						other, err := outboxstore.NewForwarder(b.outbox, b.broker, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond})
+						other, err := outboxstore.NewForwarder(b.outbox, b.broker,
+							outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond})
 						require.NoError(t, err)
 						go func() { assert.NoError(t, other.Run(t.Context())) }()
 					}
@@ -312,6 +371,7 @@ func TestA25_OneFailingMessageIsNotAnOutage(t *testing.T) {
 		b := newBench(t, func(c *router.Config) {
 			c.Publisher = fake.Failing(errors.New("message too large"))
 		})
+
 		testutil.Run(t, b)
 		appendToOutbox(t, b, 1)
 
@@ -328,8 +388,9 @@ func TestA25_HealthHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		broker := newPingedBroker()
-		b.AddConsumerHandler("billing", "orders", broker, nothing)
-		b.AddConsumerHandler("audit", "orders", b.subscriber(), nothing)
+		b.AddConsumerHandler("billing", "orders", broker, doNothing)
+		b.AddConsumerHandler("audit", "orders", b.subscriber(), doNothing)
+
 		mux := http.NewServeMux()
 		mux.Handle("/", b.HealthHandler())
 		mux.Handle("/stripped/", http.StripPrefix("/stripped/", b.HealthHandler()))
@@ -338,30 +399,32 @@ func TestA25_HealthHandler(t *testing.T) {
 			t.Helper()
 			w := httptest.NewRecorder()
 			mux.ServeHTTP(w, httptest.NewRequest(method, path, nil))
+
 			assert.Equal(t, status, w.Code, path)
 			assert.Equal(t, body, w.Body.String(), path)
 			assert.Equal(t, "no-store", w.Header().Get("Cache-Control"), path)
 		}
 
-		expect("GET", "/healthz", 200, "ok\n")
-		expect("GET", "/readyz", 503, "the router has not started\n")
-		testutil.Run(t, b)
+		expect("GET", "/healthz", http.StatusOK, "ok\n")
+		expect("GET", "/readyz", http.StatusServiceUnavailable, "the router has not started\n")
 
+		testutil.Run(t, b)
 		for _, path := range []string{"/livez", "/readyz", "/internal/health/readyz?verbose", "/stripped/readyz"} {
-			expect("GET", path, 200, "ok\n")
-			expect("HEAD", path, 200, "")
+			expect("GET", path, http.StatusOK, "ok\n")
+			expect("HEAD", path, http.StatusOK, "")
 		}
 
-		expect("POST", "/readyz", 405, "method not allowed; use GET or HEAD\n")
-		expect("GET", "/notreadyz", 404, "not found; use /healthz, /livez or /readyz\n")
+		expect("POST", "/readyz", http.StatusMethodNotAllowed, "method not allowed; use GET or HEAD\n")
+		expect("GET", "/notreadyz", http.StatusNotFound, "not found; use /healthz, /livez or /readyz\n")
 
 		broker.fail(errBrokerDown)
-		expect("GET", "/readyz", 503, "a broker is unavailable\n")
-		expect("HEAD", "/readyz", 503, "")
-		expect("GET", "/livez", 200, "ok\n")
+		expect("GET", "/readyz", http.StatusServiceUnavailable, "a broker is unavailable\n")
+		expect("HEAD", "/readyz", http.StatusServiceUnavailable, "")
+		expect("GET", "/livez", http.StatusOK, "ok\n")
 
 		require.NoError(t, broker.Close())
 		synctest.Wait()
-		expect("GET", "/healthz", 503, "a subscription has ended\n")
+		expect("GET", "/healthz", http.StatusServiceUnavailable, "a subscription has ended\n")
+
 	})
 }

@@ -21,9 +21,11 @@ func TestE12_OutageLogsEveryDeadMessageAndCountsTheRest(t *testing.T) {
 			b := newBench(t, func(c *router.Config) {
 				c.Retry = router.Retry{MaxAttempts: attempts, Interval: time.Microsecond, Pauses: pauses}
 			})
-			b.AddConsumerHandler("h", "in", b.subscriber(), func(msg *message.Message) error { return fmt.Errorf("order %s: %w", msg.UUID, errPlanned) })
-			stop := testutil.Run(t, b)
+			b.AddConsumerHandler("h", "in", b.subscriber(), func(msg *message.Message) error {
+				return fmt.Errorf("order %s: %w", msg.UUID, errPlanned)
+			})
 
+			stop := testutil.Run(t, b)
 			for i := range messages {
 				b.publish(t, "in", fmt.Sprint(i))
 			}
@@ -35,9 +37,13 @@ func TestE12_OutageLogsEveryDeadMessageAndCountsTheRest(t *testing.T) {
 
 			lines := b.log.Count("error", "event=handler_failed")
 			require.Less(t, lines, messages)
-			require.Equal(t, lines+messages, b.log.Count("error", errPlanned.Error())+b.log.Count("info", errPlanned.Error()))
 
-			for _, match := range regexp.MustCompile(`(?m)^error .* count=(\d+)`).FindAllStringSubmatch(b.log.String(), -1) {
+			withCause := b.log.Count("error", errPlanned.Error()) + b.log.Count("info", errPlanned.Error())
+			require.Equal(t, lines+messages, withCause)
+
+			// A summary line stands for as many failures as its count says.
+			summary := regexp.MustCompile(`(?m)^error .* count=(\d+)`)
+			for _, match := range summary.FindAllStringSubmatch(b.log.String(), -1) {
 				count, err := strconv.Atoi(match[1])
 				require.NoError(t, err)
 				lines += count - 1

@@ -1,6 +1,7 @@
 package router_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -20,8 +21,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// wait is the timeout for expected events. It is long because a loaded machine can stall for seconds.
-const wait = time.Minute
+// longTimeout is the timeout for expected events. It is long because a loaded machine can stall for seconds.
+const longTimeout = time.Minute
 
 // bench is a router with in-memory stores and a GoChannel. The GoChannel is wrapped, so that the router treats it
 // as an external broker.
@@ -37,6 +38,7 @@ type bench struct {
 // wrapped hides the transport's type.
 type wrapped struct{ message.Subscriber }
 
+// newBench returns a bench whose router has not started. Each function of change modifies its configuration.
 func newBench(t *testing.T, change ...func(*router.Config)) *bench {
 	b := prepareBench(change...)
 	r, err := router.New(b.cfg, b.log)
@@ -51,6 +53,7 @@ func newBench(t *testing.T, change ...func(*router.Config)) *bench {
 	return b
 }
 
+// prepareBench returns a bench without a router, for a test that calls router.New itself.
 func prepareBench(change ...func(*router.Config)) *bench {
 	work := uow.NewMemory()
 	b := &bench{
@@ -60,7 +63,7 @@ func prepareBench(change ...func(*router.Config)) *bench {
 
 	b.cfg = router.Config{
 		UnitOfWork: work, Inbox: b.inbox, Outbox: b.outbox, Publisher: b.broker,
-		Retry: router.Retry{Tries: 1}, CloseTimeout: wait,
+		Retry: router.Retry{Tries: 1}, CloseTimeout: longTimeout,
 	}
 
 	for _, c := range change {
@@ -70,6 +73,7 @@ func prepareBench(change ...func(*router.Config)) *bench {
 	return b
 }
 
+// subscriber returns the bench's broker as an external broker, for which the inbox is on by default.
 func (b *bench) subscriber() message.Subscriber { return wrapped{b.broker} }
 
 // listDead returns the dead messages of all consumers.
@@ -115,4 +119,36 @@ func (b *bench) publish(t *testing.T, topic, id string) {
 	require.NoError(t, b.broker.Publish(topic, message.NewMessage(id, []byte("{}"))))
 }
 
-func nothing(*message.Message) error { return nil }
+// withoutOutbox removes the outbox and the forwarder's publisher from a configuration.
+func withoutOutbox(cfg *router.Config) {
+	cfg.Outbox = nil
+	cfg.Publisher = nil
+}
+
+// withSQLInbox replaces the stores of a configuration with an inbox in the tables of work.
+func withSQLInbox(work *uow.UnitOfWork) func(*router.Config) {
+	return func(c *router.Config) {
+		c.UnitOfWork = work
+		c.Inbox = inboxstore.New(work)
+		withoutOutbox(c)
+	}
+}
+
+func doNothing(*message.Message) error { return nil }
+
+func alwaysFail(*message.Message) error { return errPlanned }
+
+func ignoreBatch(context.Context, []*message.Message) ([]*message.Message, error) {
+	return nil, nil
+}
+
+// sendIDTo returns a handler that sends the ID of each message to ids.
+func sendIDTo(ids chan<- string) message.NoPublishHandlerFunc {
+	return func(msg *message.Message) error {
+		ids <- msg.UUID
+		return nil
+	}
+}
+
+// noTransaction is a Joiner that finds no transaction.
+func noTransaction(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }

@@ -30,35 +30,50 @@ import (
 // wiring is a way to put a handler behind the pipeline.
 type wiring struct{ method, wrapper, mode string }
 
+// forEachWiring runs test for every combination of registration method, wrapper and mode that exists.
 func forEachWiring(t *testing.T, test func(*testing.T, wiring)) {
-	for _, method := range []string{"AddHandler", "AddConsumerHandler", "AddNoPublisherHandler", "AddBatchHandler", "embedded", "embedded late", "cqrs", "Chain"} {
+	for _, method := range []string{
+		"AddHandler",
+		"AddConsumerHandler",
+		"AddNoPublisherHandler",
+		"AddBatchHandler",
+		"embedded",
+		"embedded late",
+		"cqrs",
+		"Chain",
+	} {
 		for _, wrapper := range []string{"bare", "decorator", "wrapped store"} {
 			for _, mode := range []string{"transactional", "shared", "leased"} {
-				if mode == "transactional" || (method != "AddBatchHandler" && method != "Chain") {
-					t.Run(method+"/"+wrapper+"/"+mode, func(t *testing.T) { test(t, wiring{method, wrapper, mode}) })
+				hasModes := method != "AddBatchHandler" && method != "Chain"
+				if mode != "transactional" && !hasModes {
+					continue
 				}
+
+				w := wiring{method: method, wrapper: wrapper, mode: mode}
+				t.Run(method+"/"+wrapper+"/"+mode, func(t *testing.T) { test(t, w) })
 			}
 		}
 	}
 }
 
-// partitioned is a broker that delivers each partition in order, and redelivers after a nack. Each partition starts 1 ms after the previous one.
-type partitioned struct {
+// partitionedBroker is a broker that delivers each partition in order, and redelivers after a nack. Each partition
+// starts 1 ms after the previous one.
+type partitionedBroker struct {
 	name        string
 	partitions  [][]string
 	metadata    message.Metadata
 	acks, nacks atomic.Int64
 }
 
-func (b *partitioned) String() string             { return b.name }
-func (b *partitioned) Unwrap() message.Subscriber { return transport.NamedSubscriber(b.name) }
-func (*partitioned) Close() error                 { return nil }
+func (b *partitionedBroker) String() string             { return b.name }
+func (b *partitionedBroker) Unwrap() message.Subscriber { return transport.NamedSubscriber(b.name) }
+func (*partitionedBroker) Close() error                 { return nil }
 
-func (b *partitioned) answers() string {
+func (b *partitionedBroker) answers() string {
 	return fmt.Sprintf("%d acks, %d nacks", b.acks.Load(), b.nacks.Load())
 }
 
-func (b *partitioned) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (b *partitionedBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
 	var partitions sync.WaitGroup
 	for i, ids := range b.partitions {
@@ -68,23 +83,28 @@ func (b *partitioned) Subscribe(ctx context.Context, _ string) (<-chan *message.
 		})
 	}
 
-	context.AfterFunc(ctx, func() { partitions.Wait(); close(out) })
+	context.AfterFunc(ctx, func() {
+		partitions.Wait()
+		close(out)
+	})
 	return out, nil
 }
 
-func (b *partitioned) deliver(ctx context.Context, ids []string, out chan<- *message.Message) {
+func (b *partitionedBroker) deliver(ctx context.Context, ids []string, out chan<- *message.Message) {
 	for len(ids) > 0 {
 		msg := message.NewMessageWithContext(ctx, ids[0], []byte("{}"))
 		msg.Metadata.Set("name", "event") // for cqrs
 		maps.Copy(msg.Metadata, b.metadata)
 
-		switch acked, err := fake.Deliver(ctx, out, msg); {
-		case err != nil:
+		acked, err := fake.Deliver(ctx, out, msg)
+		if err != nil {
 			return
-		case acked:
+		}
+
+		if acked {
 			b.acks.Add(1)
 			ids = ids[1:]
-		default:
+		} else {
 			b.nacks.Add(1)
 		}
 	}
@@ -94,7 +114,7 @@ func (b *partitioned) deliver(ctx context.Context, ids []string, out chan<- *mes
 type application struct {
 	wiring
 	scenario    scenario
-	broker      *partitioned
+	broker      *partitionedBroker
 	inbox       *inboxstore.Memory
 	outbox      *outboxstore.Memory
 	log         *testlog.Logger
@@ -106,7 +126,7 @@ type application struct {
 func newApplication(w wiring, s scenario) *application {
 	work := uow.NewMemory()
 	return &application{
-		wiring: w, scenario: s, broker: &partitioned{name: s.transport}, log: testlog.New(),
+		wiring: w, scenario: s, broker: &partitionedBroker{name: s.transport}, log: testlog.New(),
 		inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work), deadLetters: make(fake.Sink, 10),
 	}
 }
@@ -136,6 +156,7 @@ func (a *application) stored(t *testing.T) inboxstore.Stored {
 // embeddingStore hides the optional methods of a store.
 type embeddingStore struct{ router.Inbox }
 
+// start runs handle with the application's wiring and scenario.
 func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (stop func()) {
 	var store router.Inbox = a.inbox
 	var subscriber message.Subscriber = a.broker
@@ -154,7 +175,6 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 
 	cfg := router.Config{Inbox: store, Outbox: a.outbox, Retry: a.scenario.retry}
 	cfg.Retry.Tries = 1
-
 	if a.scenario.deadLetter {
 		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: a.deadLetters}
 	}
@@ -163,7 +183,8 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 	require.NoError(t, err)
 	r.AddMiddleware(a.middlewares...)
 
-	switch own := (router.SubscriberConfig{Ordered: a.scenario.ordered}); {
+	own := router.SubscriberConfig{Ordered: a.scenario.ordered}
+	switch {
 	case a.mode == "shared":
 		own.Batch = 10
 		subscriber = router.Configure(subscriber, own)
@@ -175,7 +196,7 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 	}
 
 	if a.method == "embedded late" {
-		r.AddConsumerHandler("idle", "idle", &partitioned{name: "kafka.Subscriber"}, nothing)
+		r.AddConsumerHandler("idle", "idle", &partitionedBroker{name: "kafka.Subscriber"}, doNothing)
 		stop = runUntilCanceled(t, r)
 		r.Router.AddNoPublisherHandler("billing", "orders", subscriber, handle)
 		require.NoError(t, r.RunHandlers(t.Context()))
@@ -188,29 +209,35 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 
 type event struct{}
 
-func (a *application) register(t *testing.T, r *router.Router, subscriber message.Subscriber, handle message.NoPublishHandlerFunc) {
+func (a *application) register(
+	t *testing.T,
+	r *router.Router,
+	subscriber message.Subscriber,
+	handle message.NoPublishHandlerFunc,
+) {
 	switch a.method {
 	case "AddHandler":
-		r.AddHandler("billing", "orders", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) { return nil, handle(msg) })
+		r.AddHandler("billing", "orders", subscriber, "out", nil,
+			func(msg *message.Message) ([]*message.Message, error) { return nil, handle(msg) })
 	case "AddConsumerHandler":
 		r.AddConsumerHandler("billing", "orders", subscriber, handle)
 	case "AddNoPublisherHandler":
 		r.AddNoPublisherHandler("billing", "orders", subscriber, handle)
-
 	case "AddBatchHandler":
-		r.AddBatchHandler("billing", "orders", subscriber, router.BatchConfig{}, func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
-			for _, msg := range batch {
-				err = errors.Join(err, handle(msg))
-			}
-			return nil, err
-		})
-
+		r.AddBatchHandler("billing", "orders", subscriber, router.BatchConfig{},
+			func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
+				for _, msg := range batch {
+					err = errors.Join(err, handle(msg))
+				}
+				return nil, err
+			})
 	case "embedded":
 		r.Router.AddNoPublisherHandler("billing", "orders", subscriber, handle)
-
 	case "cqrs":
 		processor, err := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
-			GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return "orders", nil },
+			GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) {
+				return "orders", nil
+			},
 			SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 				return subscriber, nil
 			},
@@ -218,13 +245,24 @@ func (a *application) register(t *testing.T, r *router.Router, subscriber messag
 			Marshaler: cqrs.JSONMarshaler{GenerateName: cqrs.StructName},
 		})
 		require.NoError(t, err)
-		require.NoError(t, processor.AddHandlers(cqrs.NewEventHandler("billing", func(context.Context, *event) error { return nil })))
+
+		handler := cqrs.NewEventHandler("billing", func(context.Context, *event) error { return nil })
+		require.NoError(t, processor.AddHandlers(handler))
 	}
 }
 
-func (a *application) startChain(t *testing.T, store router.Inbox, subscriber message.Subscriber, handle message.NoPublishHandlerFunc) (stop func()) {
+func (a *application) startChain(
+	t *testing.T,
+	store router.Inbox,
+	subscriber message.Subscriber,
+	handle message.NoPublishHandlerFunc,
+) (stop func()) {
 	cfg := middleware.ChainConfig{
-		InboxConfig: middleware.InboxConfig{Logger: a.log}, Inbox: store, Outbox: a.outbox, Retry: middleware.RetryConfig{Tries: 1}, Policy: a.scenario.chain,
+		InboxConfig: middleware.InboxConfig{Logger: a.log},
+		Inbox:       store,
+		Outbox:      a.outbox,
+		Retry:       middleware.RetryConfig{Tries: 1},
+		Policy:      a.scenario.chain,
 		Application: a.middlewares,
 	}
 
@@ -235,7 +273,10 @@ func (a *application) startChain(t *testing.T, store router.Inbox, subscriber me
 
 	chain, err := middleware.Chain(cfg)
 	require.NoError(t, err)
-	stored, err := inboxstore.NewSubscriber(a.inbox, inboxstore.SubscriberConfig{Consumer: "billing", Poll: 5 * time.Second})
+	stored, err := inboxstore.NewSubscriber(a.inbox, inboxstore.SubscriberConfig{
+		Consumer: "billing",
+		Poll:     5 * time.Second,
+	})
 	require.NoError(t, err)
 
 	r := message.NewDefaultRouter(a.log)

@@ -18,7 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// scenario is a run in which the message a1 fails. Its partition also has a2 and a duplicate of a2. A second partition has b1.
+// scenario is a run in which the message a1 fails. Its partition also has a2 and a duplicate of a2. A second partition
+// has b1.
 type scenario struct {
 	name       string
 	transport  string
@@ -35,25 +36,57 @@ type scenario struct {
 }
 
 // A short outage ends within the backoff schedule, and a long one exceeds it.
-const short, long = 3 * time.Second, 30 * time.Second
+const shortOutage, longOutage = 3 * time.Second, 30 * time.Second
 
 var (
-	twoPauses = []time.Duration{5 * time.Second, 5 * time.Second}
-	holding   = middleware.RetryPolicy{Pauses: twoPauses}
-	storing   = middleware.RetryPolicy{Pauses: twoPauses, Aside: true}
-	scenarios = []scenario{
-		{name: "ordered", transport: "kafka.Subscriber", outage: short, chain: holding, handled: []string{"a1", "a2"}},
-		{name: "unordered", transport: "nats.Subscriber", outage: short, chain: storing, handled: []string{"a2", "a1"}, waiting: 1},
-		{name: "Ordered on", transport: "custom", ordered: router.On, outage: short, chain: holding, handled: []string{"a1", "a2"}},
-		{name: "Ordered off", transport: "kafka.Subscriber", ordered: router.Off, outage: short, chain: storing, handled: []string{"a2", "a1"}, waiting: 1},
-		{name: "Aside on", transport: "kafka.Subscriber", retry: router.Retry{Aside: router.On}, outage: short, chain: storing, handled: []string{"a2", "a1"}, waiting: 1},
-		{name: "held until dead", transport: "kafka.Subscriber", retry: router.Retry{Pauses: twoPauses}, outage: long, chain: holding, handled: []string{"a2"}, dead: 1},
-		{name: "stored until dead", transport: "nats.Subscriber", retry: router.Retry{Pauses: twoPauses}, outage: long, chain: storing, handled: []string{"a2"}, waiting: 1, dead: 1},
+	twoPauses   = []time.Duration{5 * time.Second, 5 * time.Second}
+	holdPolicy  = middleware.RetryPolicy{Pauses: twoPauses}
+	storePolicy = middleware.RetryPolicy{Pauses: twoPauses, Aside: true}
+	scenarios   = []scenario{
 		{
-			name: "MaxAttempts alone", transport: "nats.Subscriber", retry: router.Retry{MaxAttempts: 3}, outage: long,
-			chain: middleware.RetryPolicy{MaxAttempts: 3}, handled: []string{"a2"}, nacks: 2, dead: 1,
+			name: "ordered", transport: "kafka.Subscriber", outage: shortOutage, chain: holdPolicy,
+			handled: []string{"a1", "a2"},
 		},
-		{name: "dead-letter topic", transport: "nats.Subscriber", deadLetter: true, outage: short, chain: storing, handled: []string{"a2"}},
+		{
+			name: "unordered", transport: "nats.Subscriber", outage: shortOutage, chain: storePolicy,
+			handled: []string{"a2", "a1"}, waiting: 1,
+		},
+		{
+			name: "Ordered on", transport: "custom", outage: shortOutage, chain: holdPolicy,
+			ordered: router.On,
+			handled: []string{"a1", "a2"},
+		},
+		{
+			name: "Ordered off", transport: "kafka.Subscriber", outage: shortOutage, chain: storePolicy,
+			ordered: router.Off,
+			handled: []string{"a2", "a1"}, waiting: 1,
+		},
+		{
+			name: "Aside on", transport: "kafka.Subscriber", outage: shortOutage, chain: storePolicy,
+			retry:   router.Retry{Aside: router.On},
+			handled: []string{"a2", "a1"}, waiting: 1,
+		},
+		{
+			name: "held until dead", transport: "kafka.Subscriber", outage: longOutage, chain: holdPolicy,
+			retry:   router.Retry{Pauses: twoPauses},
+			handled: []string{"a2"}, dead: 1,
+		},
+		{
+			name: "stored until dead", transport: "nats.Subscriber", outage: longOutage, chain: storePolicy,
+			retry:   router.Retry{Pauses: twoPauses},
+			handled: []string{"a2"}, waiting: 1, dead: 1,
+		},
+		{
+			name: "MaxAttempts alone", transport: "nats.Subscriber", outage: longOutage,
+			chain:   middleware.RetryPolicy{MaxAttempts: 3},
+			retry:   router.Retry{MaxAttempts: 3},
+			handled: []string{"a2"}, nacks: 2, dead: 1,
+		},
+		{
+			name: "dead-letter topic", transport: "nats.Subscriber", outage: shortOutage, chain: storePolicy,
+			deadLetter: true,
+			handled:    []string{"a2"},
+		},
 	}
 )
 
@@ -89,14 +122,18 @@ func (s scenario) run(t *testing.T, w wiring) {
 	assert.Equal(t, inboxstore.Stored{Dead: s.dead}, app.stored(t))
 	assert.Equal(t, s.deadLetter, len(app.deadLetters) == 1)
 
-	inferred := w.wrapper == "decorator" && s.transport == "nats.Subscriber" && !s.deadLetter // the decorator may have added an order
+	// A decorator may have added an order.
+	inferred := w.wrapper == "decorator" && s.transport == "nats.Subscriber" && !s.deadLetter
 	batchOnKafka := s.transport == "kafka.Subscriber" && (w.mode == "shared" || w.method == "AddBatchHandler")
-	assert.Equal(t, w.method != "Chain" && (s.name == "MaxAttempts alone" || inferred || batchOnKafka), app.log.Has("info", "WARNING") || app.log.Has("error", "WARNING"), app.log)
+	wantWarning := w.method != "Chain" && (s.name == "MaxAttempts alone" || inferred || batchOnKafka)
+	warned := app.log.Has("info", "WARNING") || app.log.Has("error", "WARNING")
+	assert.Equal(t, wantWarning, warned, app.log)
 
 	if s.dead > 0 {
 		_, err := app.inbox.ReplayAllDead(context.Background(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		time.Sleep(time.Minute)
+
 		assert.Equal(t, []string{"a2", "a1"}, partition(), "after the replay")
 	}
 }
@@ -157,10 +194,10 @@ func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 			app := newApplication(w, scenario{transport: "nats.Subscriber"})
 			app.broker.partitions = [][]string{{"m"}}
 
-			nacked := make(chan bool, 2)
+			nacked := make(chan struct{}, 2)
 			app.middlewares = append(app.middlewares, func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
-					nacked <- true
+					nacked <- struct{}{}
 					if len(nacked) == 1 {
 						msg.Nack()
 						return nil, nil
@@ -179,22 +216,34 @@ func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 
 // B6, A22: an unknown subscriber that delivers concurrently loses its order with a warning that names the setting.
 func TestB6_A22_UnknownOrderingIsWarnedOf(t *testing.T) {
-	for partitions, warnings := range map[int]int{1: 0, 2: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			app := newApplication(wiring{method: "AddHandler", wrapper: "decorator"}, scenario{transport: "custom"})
-			app.broker.partitions = [][]string{{"a1", "a2"}, {"b1", "b2"}}[:partitions]
+	for name, c := range map[string]struct {
+		partitions [][]string
+		warnings   int
+	}{
+		"one partition":  {partitions: [][]string{{"a1", "a2"}}},
+		"two partitions": {partitions: [][]string{{"a1", "a2"}, {"b1", "b2"}}, warnings: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				app := newApplication(wiring{method: "AddHandler", wrapper: "decorator"}, scenario{transport: "custom"})
+				app.broker.partitions = c.partitions
 
-			defer app.start(t, func(msg *message.Message) error {
-				if msg.UUID == "a1" {
-					return errPlanned
-				}
-				return app.write(msg)
-			})()
+				defer app.start(t, func(msg *message.Message) error {
+					if msg.UUID == "a1" {
+						return errPlanned
+					}
+					return app.write(msg)
+				})()
+				time.Sleep(time.Second)
 
-			time.Sleep(time.Second)
-			assert.Equal(t, warnings, app.log.Count("error", "WARNING: failed messages lose their order", "SubscriberConfig.Ordered", "consumer=billing"))
-			assert.Equal(t, warnings == 1, slices.Contains(app.writes(t), "a2"))
-			assert.Equal(t, 1, app.log.Count("info", "Handler plan", "on_failure=hold_until_concurrent", "ordering=unknown"))
+				const warning = "WARNING: failed messages lose their order"
+				warnings := app.log.Count("error", warning, "SubscriberConfig.Ordered", "consumer=billing")
+				assert.Equal(t, c.warnings, warnings)
+				assert.Equal(t, c.warnings == 1, slices.Contains(app.writes(t), "a2"))
+
+				plans := app.log.Count("info", "Handler plan", "on_failure=hold_until_concurrent", "ordering=unknown")
+				assert.Equal(t, 1, plans)
+			})
 		})
 	}
 }

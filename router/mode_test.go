@@ -1,7 +1,6 @@
 package router_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -17,18 +16,28 @@ import (
 // A14, A15, A16: startup reports all settings that conflict with a handler's mode.
 func TestA14_A15_ModeFaults(t *testing.T) {
 	b := newBench(t)
-	joiner := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
-	b.AddConsumerHandler("one", "in", router.Configure(b.subscriber(), router.SubscriberConfig{
-		Mode: router.Leased, Lease: time.Millisecond, EnableInbox: router.Off, Joiner: joiner,
-	}), nothing)
-	b.AddConsumerHandler("two", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Mode: 7}), nothing)
-	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
-	b.AddBatchHandler("three", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Mode: router.Leased, Joiner: joiner}), router.BatchConfig{}, batch)
+	configured := func(cfg router.SubscriberConfig) message.Subscriber { return router.Configure(b.subscriber(), cfg) }
+	conflicting := router.SubscriberConfig{
+		Mode:        router.Leased,
+		Lease:       time.Millisecond,
+		EnableInbox: router.Off,
+		Joiner:      noTransaction,
+	}
+	b.AddConsumerHandler("one", "in", configured(conflicting), doNothing)
+	b.AddConsumerHandler("two", "in", configured(router.SubscriberConfig{Mode: 7}), doNothing)
+	joined := router.SubscriberConfig{Mode: router.Leased, Joiner: noTransaction}
+	b.AddBatchHandler("three", "in", configured(joined), router.BatchConfig{}, ignoreBatch)
 
 	err := b.Run(t.Context())
 	for _, fault := range []string{
-		`handler "one"`, "Lease must be at least 100ms, got 1ms", "leased mode requires an inbox", "Joiner cannot be used in leased mode",
-		`handler "two": Mode must be router.Transactional or router.Leased, got 7`, `handler "three"`, "a batch handler cannot use Joiner", "a batch handler cannot use leased mode",
+		`handler "one"`,
+		"Lease must be at least 100ms, got 1ms",
+		"leased mode requires an inbox",
+		"Joiner cannot be used in leased mode",
+		`handler "two": Mode must be router.Transactional or router.Leased, got 7`,
+		`handler "three"`,
+		"a batch handler cannot use Joiner",
+		"a batch handler cannot use leased mode",
 	} {
 		require.ErrorContains(t, err, fault)
 	}
@@ -59,6 +68,7 @@ func TestA12_A15_LeasedHandlerOnTheEmbeddedRouter(t *testing.T) {
 	}, testutil.Showing(b.log.String))
 
 	require.True(t, b.handled(t, "remote", "1"))
+
 	stop()
 	require.Len(t, runs, 2)
 

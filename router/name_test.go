@@ -23,8 +23,11 @@ import (
 
 func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 	for _, c := range []struct {
-		test, name, want string
-		global, separate bool
+		test     string
+		name     string // Config.Name
+		want     string // the label
+		global   bool   // the router uses the global meter provider
+		separate bool   // the background workers have separate loggers and providers
 	}{
 		{test: "no name"},
 		{test: "only spaces", name: " "},
@@ -35,8 +38,8 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 		t.Run(c.test, func(t *testing.T) {
 			reader := sdkmetric.NewManualReader()
 			workerLog := testlog.New()
-
 			provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
+
 			if c.global {
 				// The first provider that is set also receives the instruments of earlier tests.
 				otel.SetMeterProvider(noop.NewMeterProvider())
@@ -50,7 +53,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				cfg.Retry.Pauses = []time.Duration{time.Millisecond}
 				cfg.Retry.Aside = router.On
 				cfg.Accepted.Poll = 10 * time.Millisecond
-				cfg.Publisher = refusesTopic{cfg.Publisher, "refused"}
+				cfg.Publisher = topicRejectingPublisher{Publisher: cfg.Publisher, topic: "refused"}
 
 				if !c.global {
 					cfg.MeterProvider = provider
@@ -65,28 +68,41 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 			})
 
 			failed := false
-			b.AddHandler("billing", "in", b.subscriber(), "refused", nil, func(*message.Message) ([]*message.Message, error) {
-				if !failed {
-					failed = true
-					return nil, errors.New("first delivery")
-				}
-				return []*message.Message{message.NewMessage("out", nil)}, nil
-			})
+			b.AddHandler("billing", "in", b.subscriber(), "refused", nil,
+				func(*message.Message) ([]*message.Message, error) {
+					if !failed {
+						failed = true
+						return nil, errors.New("first delivery")
+					}
+					return []*message.Message{message.NewMessage("out", nil)}, nil
+				})
 
 			stop := testutil.Run(t, b)
 			b.publish(t, "in", "1")
 
-			var all map[string][]point
+			var all map[string][]dataPoint
 			require.EventuallyWithT(t, func(t *assert.CollectT) {
-				all = collect(t, reader)
+				all = collectPoints(t, reader)
 				for _, name := range []string{
-					"handled", "commit.duration", "purged", "purge_lag", "outbox.purge_lag", "stored.published", "stored.depth", "stored.oldest_age",
-					"outbox.unclassified", "outbox.claim.duration", "outbox.purged", "outbox.depth", "outbox.oldest_age",
+					"handled",
+					"commit.duration",
+					"purged",
+					"purge_lag",
+					"outbox.purge_lag",
+					"stored.published",
+					"stored.depth",
+					"stored.oldest_age",
+					"outbox.unclassified",
+					"outbox.claim.duration",
+					"outbox.purged",
+					"outbox.depth",
+					"outbox.oldest_age",
 				} {
 					assert.NotEmpty(t, all["watermill_inbox."+name], name)
 				}
+
 				assert.Contains(t, b.log.String()+workerLog.String(), errRefusedTopic.Error())
-			}, wait, 10*time.Millisecond)
+			}, longTimeout, 10*time.Millisecond)
 
 			stop()
 
@@ -121,7 +137,7 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 			c.Publisher = nil
 		})
 
-		b.AddConsumerHandler("billing", "in", b.subscriber(), nothing)
+		b.AddConsumerHandler("billing", "in", b.subscriber(), doNothing)
 		for _, id := range ids {
 			require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 				return b.outbox.Stage(ctx, "out", message.NewMessage(id, nil))
@@ -136,7 +152,7 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 		t.Helper()
 		testutil.EventuallyEqual(t, "each router's value of "+gauge, want, func() map[string]int64 {
 			got := map[string]int64{}
-			for _, p := range collect(t, reader)[gauge] {
+			for _, p := range collectPoints(t, reader)[gauge] {
 				if p.get("state") == state {
 					got[p.get("router")] = p.value
 				}
@@ -147,52 +163,59 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 
 	expect("watermill_inbox.outbox.depth", "pending", map[string]int64{"a": 1, "b": 2})
 	expect("watermill_inbox.stored.depth", "dead", map[string]int64{"a": 0, "b": 0})
+
 	require.NoError(t, benches["a"].Close())
 	expect("watermill_inbox.outbox.depth", "pending", map[string]int64{"b": 2})
 }
 
 func TestInvalidNameIsRejected(t *testing.T) {
-	for name, want := range map[string]string{"\xff": "Name is not valid UTF-8", strings.Repeat("n", 128): "Name has 128 bytes, at most 127"} {
-		_, err := router.New(prepareBench(func(c *router.Config) { c.Name = name }).cfg, nil)
-		require.ErrorContains(t, err, want)
+	for name, c := range map[string]struct{ name, want string }{
+		"invalid UTF-8": {name: "\xff", want: "Name is not valid UTF-8"},
+		"too long":      {name: strings.Repeat("n", 128), want: "Name has 128 bytes, at most 127"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := prepareBench(func(cfg *router.Config) { cfg.Name = c.name })
+			_, err := router.New(b.cfg, nil)
+			require.ErrorContains(t, err, c.want)
+		})
 	}
 }
 
 var errRefusedTopic = errors.New("the topic is refused")
 
-type refusesTopic struct {
+type topicRejectingPublisher struct {
 	message.Publisher
 	topic string
 }
 
-func (p refusesTopic) Publish(topic string, messages ...*message.Message) error {
+func (p topicRejectingPublisher) Publish(topic string, messages ...*message.Message) error {
 	if topic == p.topic {
 		return errRefusedTopic
 	}
 	return p.Publisher.Publish(topic, messages...)
 }
 
-// point is a data point of a metric. Only integer gauges have a value.
-type point struct {
+// dataPoint is a data point of a metric. Only integer gauges have a value.
+type dataPoint struct {
 	attributes attribute.Set
 	value      int64
 }
 
-func (p point) get(key attribute.Key) string {
+func (p dataPoint) get(key attribute.Key) string {
 	value, _ := p.attributes.Value(key)
 	return value.AsString()
 }
 
-// collect returns the data points of every metric, by metric name.
-func collect(t assert.TestingT, reader *sdkmetric.ManualReader) map[string][]point {
+// collectPoints returns the data points of every metric, by metric name.
+func collectPoints(t assert.TestingT, reader *sdkmetric.ManualReader) map[string][]dataPoint {
 	var all metricdata.ResourceMetrics
 	assert.NoError(t, reader.Collect(context.Background(), &all))
 
-	points := map[string][]point{}
+	points := map[string][]dataPoint{}
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			add := func(attributes attribute.Set, value int64) {
-				points[m.Name] = append(points[m.Name], point{attributes, value})
+				points[m.Name] = append(points[m.Name], dataPoint{attributes: attributes, value: value})
 			}
 			switch data := m.Data.(type) {
 			case metricdata.Gauge[int64]:

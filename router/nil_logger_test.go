@@ -24,13 +24,14 @@ func TestNilLoggerReportsOnlyRisks(t *testing.T) {
 		r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), Name: "shop"}, logger)
 		require.NoError(t, err)
 
-		r.AddConsumerHandler("billing", "orders", router.Configure(newBench(t).subscriber(), attemptsAlone), nothing)
+		r.AddConsumerHandler("billing", "orders", router.Configure(newBench(t).subscriber(), attemptsAlone), doNothing)
 		stop := testutil.Run(t, r)
 		stop()
 
 		return out.String()
 	}
 
-	require.Regexp(t, `^time=\S+ level=ERROR .*event=max_attempts_without_pauses.*\n.*event=startup_warnings.*\n$`, logged(nil))
+	const onlyTheWarnings = `^time=\S+ level=ERROR .*event=max_attempts_without_pauses.*\n.*event=startup_warnings.*\n$`
+	require.Regexp(t, onlyTheWarnings, logged(nil))
 	require.Empty(t, logged(watermill.NopLogger{}))
 }

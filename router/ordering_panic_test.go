@@ -25,14 +25,22 @@ func keyOrPanic(msg *message.Message) string {
 }
 
 func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
-	for name, ordered := range map[string]router.Switch{"ordered": router.On, "unordered": router.Off, "unknown": router.Auto} {
+	for name, ordered := range map[string]router.Switch{
+		"ordered":   router.On,
+		"unordered": router.Off,
+		"unknown":   router.Auto,
+	} {
 		for _, ids := range []string{"a1! a2! a3!", "a1 a2! a3", "a1! a2 a3!"} {
 			t.Run(name+" "+ids, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					b := newBench(t)
 					queue := make(fake.Subscriber)
+					cfg := router.SubscriberConfig{
+						OrderingKey: keyOrPanic,
+						Ordered:     ordered,
+						Retry:       router.Retry{Pauses: []time.Duration{time.Minute}},
+					}
 
-					cfg := router.SubscriberConfig{OrderingKey: keyOrPanic, Ordered: ordered, Retry: router.Retry{Pauses: []time.Duration{time.Minute}}}
 					var mu sync.Mutex
 					var runs []string
 					b.AddConsumerHandler("h", "in", router.Configure(queue, cfg), func(msg *message.Message) error {
@@ -46,6 +54,7 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 					})
 
 					stop := testutil.Run(t, b)
+
 					sent := strings.Fields(ids)
 					for _, id := range sent {
 						for acked := false; !acked; {
@@ -64,7 +73,9 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 
 					time.Sleep(2 * time.Minute)
 					stop()
-					require.Equal(t, slices.Concat(sent[:1], sent), runs)
+
+					require.Equal(t, slices.Concat(sent[:1], sent), runs,
+						"the first message is retried before the others")
 					require.True(t, b.log.Has("error", "ordering_key_panicked", "no tenant"), b.log)
 				})
 			})
@@ -75,9 +86,10 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 func TestPanicInOrderingKeyIsLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{OrderingKey: keyOrPanic}), nothing)
-		stop := testutil.Run(t, b)
+		subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{OrderingKey: keyOrPanic})
+		b.AddConsumerHandler("h", "in", subscriber, doNothing)
 
+		stop := testutil.Run(t, b)
 		for _, id := range []string{"a1!", "a2!", "a3!"} {
 			b.publish(t, "in", id)
 			time.Sleep(40 * time.Second)

@@ -16,9 +16,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -35,7 +33,8 @@ func startOutcomes(t *testing.T, change ...func(*router.Config)) *bench {
 	})
 
 	subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{
-		OrderingKey: func(*message.Message) string { return "order" }, Retry: router.Retry{Pauses: []time.Duration{time.Second}},
+		OrderingKey: func(*message.Message) string { return "order" },
+		Retry:       router.Retry{Pauses: []time.Duration{time.Second}},
 	})
 	b.AddConsumerHandler("billing", "orders", subscriber, func(msg *message.Message) error {
 		if msg.UUID == "failed" {
@@ -51,7 +50,6 @@ func startOutcomes(t *testing.T, change ...func(*router.Config)) *bench {
 func TestB12_C12_SpanHasTheOutcome(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	defer otel.SetTracerProvider(otel.GetTracerProvider())
-
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)))
 
 	synctest.Test(t, func(t *testing.T) {
@@ -81,12 +79,11 @@ func TestB12_C12_SpanHasTheOutcome(t *testing.T) {
 func TestB12_C12_StoredPublishedExcludesFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := sdkmetric.NewManualReader()
-		b := startOutcomes(t, func(c *router.Config) { c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)) })
+		b := startOutcomes(t, func(c *router.Config) {
+			c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
+		})
 		for _, id := range []string{"a", "failed"} {
-			_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-				Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, []byte("{}"))},
-			})
-			require.NoError(t, err)
+			b.acceptMessage(t, "billing", "orders", message.NewMessage(id, []byte("{}")))
 		}
 
 		time.Sleep(time.Minute) // on the fake clock: the retry fails too

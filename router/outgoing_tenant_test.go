@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// ofTenant returns a message whose metadata names a tenant.
 func ofTenant(id, tenant string) *message.Message {
 	msg := message.NewMessage(id, nil)
 	msg.Metadata.Set("tenant", tenant)
@@ -27,6 +28,7 @@ func ofTenant(id, tenant string) *message.Message {
 
 func tenantInMetadata(msg *message.Message) (tenant, key string) { return msg.Metadata["tenant"], "" }
 
+// tenants returns the tenant of each envelope, by message ID.
 func tenants(envelopes map[string]outboxstore.Envelope) map[string]string {
 	byID := map[string]string{}
 	for id, e := range envelopes {
@@ -39,13 +41,16 @@ func tenants(envelopes map[string]outboxstore.Envelope) map[string]string {
 func (b *bench) sendEveryWay(msg *message.Message) ([]*message.Message, error) {
 	ctx := msg.Context()
 	create := func(kind string) *message.Message { return message.NewMessage(msg.UUID+" "+kind, nil) }
+
 	published := create("published")
-	described := create("described")
-	own := create("own")
-	keyed := create("keyed")
 	published.SetContext(ctx)
+	described := create("described")
 	described.SetContext(ctx)
+
+	// These two have a tenant or an idempotency key already, so they inherit nothing.
+	own := create("own")
 	outboxstore.SetIdempotencyKey(own, "own", "")
+	keyed := create("keyed")
 	outboxstore.SetIdempotencyKey(keyed, "", keyed.UUID)
 
 	setKey := outboxstore.PublisherConfig{Describe: func(e *outboxstore.Envelope) { e.IdempotencyKey = e.Message.UUID }}
@@ -77,54 +82,52 @@ func sentEveryWay(incoming map[string]string) map[string]string {
 func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 	type tenantKey struct{}
 
-	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 10}, "leased": {Mode: router.Leased}} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t)
-				failed := false
+	inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
+		b := newBench(t)
+		failed := false
 
-				b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-					return func(msg *message.Message) ([]*message.Message, error) {
-						msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata["tenant"]))
-						return next(msg)
-					}
-				})
-
-				cfg.Retry = router.Retry{Pauses: []time.Duration{time.Second}, Aside: router.On}
-				cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
-					tenant, _ = msg.Context().Value(tenantKey{}).(string)
-					return tenant, "key " + msg.UUID
-				}
-
-				incoming := map[string]string{"a": "A", "b": "B", "retried": "R", "none": ""}
-				queue := make(fake.Subscriber, len(incoming)) // delivers concurrently
-				for id, tenant := range incoming {
-					queue <- ofTenant(id, tenant)
-				}
-
-				b.AddHandler("h", "in", router.Configure(queue, cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
-					if msg.UUID == "retried" && !failed {
-						failed = true
-						return nil, errPlanned
-					}
-					return b.sendEveryWay(msg)
-				})
-
-				accepted := acceptedBy("h", message.NewMessage("accepted", nil))
-				accepted.Tenant = "C"
-				incoming["accepted"] = "C"
-				_, err := b.inbox.AcceptOwn(t.Context(), accepted)
-				require.NoError(t, err)
-
-				envelopes := b.outgoing(t)
-				require.Equal(t, sentEveryWay(incoming), tenants(envelopes))
-
-				delete(envelopes["a returned"].Message.Metadata, "traceparent") // another test can have set the global propagator
-				require.Empty(t, envelopes["a returned"].Message.Metadata)
-				require.Empty(t, envelopes["a returned"].IdempotencyKey)
-			})
+		b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata["tenant"]))
+				return next(msg)
+			}
 		})
-	}
+
+		cfg.Retry = router.Retry{Pauses: []time.Duration{time.Second}, Aside: router.On}
+		cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
+			tenant, _ = msg.Context().Value(tenantKey{}).(string)
+			return tenant, "key " + msg.UUID
+		}
+
+		incoming := map[string]string{"a": "A", "b": "B", "retried": "R", "none": ""}
+		queue := make(fake.Subscriber, len(incoming)) // delivers concurrently
+		for id, tenant := range incoming {
+			queue <- ofTenant(id, tenant)
+		}
+
+		subscriber := router.Configure(queue, cfg)
+		b.AddHandler("h", "in", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID == "retried" && !failed {
+				failed = true
+				return nil, errPlanned
+			}
+			return b.sendEveryWay(msg)
+		})
+
+		accepted := acceptedBy("h", message.NewMessage("accepted", nil))
+		accepted.Tenant = "C"
+		incoming["accepted"] = "C"
+		_, err := b.inbox.AcceptOwn(t.Context(), accepted)
+		require.NoError(t, err)
+
+		envelopes := b.outgoing(t)
+		require.Equal(t, sentEveryWay(incoming), tenants(envelopes))
+
+		// Another test can have set the global propagator.
+		delete(envelopes["a returned"].Message.Metadata, "traceparent")
+		require.Empty(t, envelopes["a returned"].Message.Metadata)
+		require.Empty(t, envelopes["a returned"].IdempotencyKey)
+	})
 }
 
 func TestF5_MiddlewaresWithoutTheRouterPassTheTenantOn(t *testing.T) {
@@ -135,13 +138,19 @@ func TestF5_MiddlewaresWithoutTheRouterPassTheTenantOn(t *testing.T) {
 		},
 		"Inbox": func(b *bench) ([]message.HandlerMiddleware, error) {
 			work := middleware.UnitOfWork(b.cfg.UnitOfWork, middleware.UnitOfWorkConfig{})
-			return []message.HandlerMiddleware{work, middleware.Inbox(b.inbox, identity), middleware.Outbox(b.outbox)}, nil
+			return []message.HandlerMiddleware{
+				work,
+				middleware.Inbox(b.inbox, identity),
+				middleware.Outbox(b.outbox),
+			}, nil
 		},
 		"Shared": func(b *bench) ([]message.HandlerMiddleware, error) {
-			return []message.HandlerMiddleware{middleware.Shared(b.cfg.UnitOfWork, b.inbox, middleware.SharedConfig{Inbox: identity, Outbox: b.outbox})}, nil
+			cfg := middleware.SharedConfig{Inbox: identity, Outbox: b.outbox}
+			return []message.HandlerMiddleware{middleware.Shared(b.cfg.UnitOfWork, b.inbox, cfg)}, nil
 		},
 		"Leased": func(b *bench) ([]message.HandlerMiddleware, error) {
-			return []message.HandlerMiddleware{middleware.Leased(b.cfg.UnitOfWork, b.inbox, middleware.LeasedConfig{Inbox: identity, Outbox: b.outbox})}, nil
+			cfg := middleware.LeasedConfig{Inbox: identity, Outbox: b.outbox}
+			return []message.HandlerMiddleware{middleware.Leased(b.cfg.UnitOfWork, b.inbox, cfg)}, nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -151,18 +160,17 @@ func TestF5_MiddlewaresWithoutTheRouterPassTheTenantOn(t *testing.T) {
 				require.NoError(t, err)
 				plain, err := message.NewRouter(message.RouterConfig{}, nil)
 				require.NoError(t, err)
-
 				plain.AddMiddleware(middlewares...)
+
 				queue := make(fake.Subscriber, 3)
 				incoming := map[string]string{"a": "A", "b": "B", "none": ""}
 				for id, tenant := range incoming {
 					queue <- ofTenant(id, tenant)
 				}
-
 				plain.AddHandler("h", "in", queue, "out", b.broker, b.sendEveryWay)
+
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-
 				require.NoError(t, plain.Run(ctx))
 
 				rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
@@ -180,48 +188,69 @@ func TestF5_MiddlewaresWithoutTheRouterPassTheTenantOn(t *testing.T) {
 }
 
 func TestF5_BatchDoesNotMixTenants(t *testing.T) {
-	for second, common := range map[string]string{"A": "A", "B": "", "": ""} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t)
-			queue := make(fake.Subscriber, 2)
-			queue <- ofTenant("a", "A")
-			queue <- ofTenant("b", second)
+	for name, c := range map[string]struct {
+		second string // the tenant of the second message; the first has "A"
+		common string // the tenant of the output that belongs to the whole batch
+	}{
+		"same tenant":    {second: "A", common: "A"},
+		"another tenant": {second: "B"},
+		"no tenant":      {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t)
+				queue := make(fake.Subscriber, 2)
+				queue <- ofTenant("a", "A")
+				queue <- ofTenant("b", c.second)
 
-			subscriber := router.Configure(queue, router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
-			cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
-			b.AddBatchHandler("h", "in", subscriber, cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
-				var returned, published message.Messages
-				for _, msg := range messages {
-					returned = append(returned, message.NewMessageWithContext(msg.Context(), msg.UUID, nil))
-					published = append(published, message.NewMessageWithContext(msg.Context(), msg.UUID+" published", nil))
+				handler := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+					var returned, published message.Messages
+					for _, msg := range messages {
+						returned = append(returned, message.NewMessageWithContext(msg.Context(), msg.UUID, nil))
+						published = append(published,
+							message.NewMessageWithContext(msg.Context(), msg.UUID+" published", nil))
+					}
+
+					returned = append(returned, message.NewMessage("summary", nil))
+					published = append(published, message.NewMessageWithContext(ctx, "summary published", nil),
+						message.NewMessageWithContext(uow.Attach(context.Background(), ctx), "unrelated", nil))
+					return returned, b.outbox.Publisher().Publish("out", published...)
 				}
-				published = append(published, message.NewMessageWithContext(ctx, "summary published", nil),
-					message.NewMessageWithContext(uow.Attach(context.Background(), ctx), "unrelated", nil))
-				return append(returned, message.NewMessage("summary", nil)), b.outbox.Publisher().Publish("out", published...)
-			})
+				subscriber := router.Configure(queue, router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
+				cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
+				b.AddBatchHandler("h", "in", subscriber, cfg, handler)
 
-			require.Equal(t, map[string]string{
-				"a": "A", "a published": "A", "b": second, "b published": second, "summary": common, "summary published": common, "unrelated": "",
-			}, tenants(b.outgoing(t)))
+				require.Equal(t, map[string]string{
+					"a": "A", "a published": "A",
+					"b": c.second, "b published": c.second,
+					"summary": c.common, "summary published": c.common,
+					"unrelated": "",
+				}, tenants(b.outgoing(t)))
+			})
 		})
 	}
 }
 
 func TestF5_ErrorReplyInheritsTheTenant(t *testing.T) {
 	for _, mode := range []router.Mode{router.Transactional, router.Leased} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t)
-			command := ofTenant("command", "A")
-			command.Metadata.Set("_watermill_requestreply_op_id", "1")
+		t.Run(mode.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t)
+				command := ofTenant("command", "A")
+				command.Metadata.Set("_watermill_requestreply_op_id", "1")
 
-			subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: mode, IdempotencyKey: tenantInMetadata})
-			b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
-				reply := message.NewMessageWithContext(msg.Context(), "reply", nil)
-				reply.Metadata.Set("_watermill_requestreply_has_error", "1")
-				return b.outbox.Publisher().Publish("out", reply)
+				subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{
+					Mode:           mode,
+					IdempotencyKey: tenantInMetadata,
+				})
+				b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
+					reply := message.NewMessageWithContext(msg.Context(), "reply", nil)
+					reply.Metadata.Set("_watermill_requestreply_has_error", "1")
+					return b.outbox.Publisher().Publish("out", reply)
+				})
+
+				require.Equal(t, map[string]string{"reply": "A"}, tenants(b.outgoing(t, command)))
 			})
-
-			require.Equal(t, map[string]string{"reply": "A"}, tenants(b.outgoing(t, command)))
 		})
 	}
 }
@@ -238,11 +267,17 @@ func TestF5_DeadHookPassesTheTenantOn(t *testing.T) {
 			}
 		})
 
-		cfg := router.SubscriberConfig{IdempotencyKey: tenantInMetadata, OnDead: func(ctx context.Context, d inbox.Dead) error {
+		onDead := func(ctx context.Context, d inbox.Dead) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, d.MessageID, nil))
-		}}
-		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), cfg), func(*message.Message) error { return middleware.Permanent(errPlanned) })
-		require.Equal(t, map[string]string{"failed": "A", "rejected": "B"}, tenants(b.outgoing(t, ofTenant("failed", "A"), ofTenant("rejected", "B"))))
+		}
+		cfg := router.SubscriberConfig{IdempotencyKey: tenantInMetadata, OnDead: onDead}
+		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), cfg), func(*message.Message) error {
+			return middleware.Permanent(errPlanned)
+		})
+
+		envelopes := b.outgoing(t, ofTenant("failed", "A"), ofTenant("rejected", "B"))
+
+		require.Equal(t, map[string]string{"failed": "A", "rejected": "B"}, tenants(envelopes))
 	})
 }
 
@@ -258,8 +293,12 @@ func TestF5_MiddlewareMessageInheritsTheTenantAfterTheHandler(t *testing.T) {
 			}
 		})
 
-		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{IdempotencyKey: tenantInMetadata}), nothing)
-		require.Equal(t, map[string]string{"valid": "A", "invalid": ""}, tenants(b.outgoing(t, ofTenant("valid", "A"), ofTenant("invalid", "\x00"))))
+		subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
+		b.AddConsumerHandler("h", "in", subscriber, doNothing)
+
+		envelopes := b.outgoing(t, ofTenant("valid", "A"), ofTenant("invalid", "\x00"))
+
+		require.Equal(t, map[string]string{"valid": "A", "invalid": ""}, tenants(envelopes))
 	})
 }
 
@@ -301,10 +340,13 @@ func TestF5_MessageThatAHandlerAcceptsInheritsTheTenant(t *testing.T) {
 			return errors.Join(replayErr, err)
 		})
 
-		b.AddHandler("other", "in", make(fake.Subscriber), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
-			return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
-		})
-		require.Equal(t, map[string]string{"job": "A", "keyed": "", "replayed": ""}, tenants(b.outgoing(t, ofTenant("1", "A"))))
+		b.AddHandler("other", "in", make(fake.Subscriber), "out", nil,
+			func(msg *message.Message) ([]*message.Message, error) {
+				return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
+			})
+
+		envelopes := b.outgoing(t, ofTenant("1", "A"))
+		require.Equal(t, map[string]string{"job": "A", "keyed": "", "replayed": ""}, tenants(envelopes))
 
 		result, err := b.inbox.Erase(t.Context(), inbox.Erasure{Tenant: "A", Consumer: "other"})
 		require.NoError(t, err)

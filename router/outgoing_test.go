@@ -39,12 +39,14 @@ func (b *bench) outgoing(t *testing.T, messages ...*message.Message) map[string]
 	return envelopes
 }
 
+// correlated returns a message with a correlation ID.
 func correlated(id, correlationID string) *message.Message {
 	msg := message.NewMessage(id, nil)
 	wm.SetCorrelationID(correlationID, msg)
 	return msg
 }
 
+// correlationIDs returns the correlation ID of each envelope, by message ID.
 func correlationIDs(envelopes map[string]outboxstore.Envelope) map[string]string {
 	ids := map[string]string{}
 	for id, e := range envelopes {
@@ -54,42 +56,52 @@ func correlationIDs(envelopes map[string]outboxstore.Envelope) map[string]string
 }
 
 func TestC12_CorrelationIDReachesOutgoingMessages(t *testing.T) {
-	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 10}, "leased": {Mode: router.Leased}} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t)
-				b.AddMiddleware(wm.CorrelationID, func(next message.HandlerFunc) message.HandlerFunc {
-					return func(msg *message.Message) ([]*message.Message, error) {
-						wm.SetCorrelationID("generated", msg) // keeps an existing ID
-						return next(msg)
-					}
-				})
-
-				failed := false
-				b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
-					if msg.UUID == "retried" && !failed {
-						failed = true
-						return nil, errPlanned
-					}
-					err := b.outbox.Publisher().Publish("out", message.NewMessageWithContext(msg.Context(), msg.UUID+" published", nil))
-					return message.Messages{message.NewMessage(msg.UUID+" returned", nil), correlated(msg.UUID+" own", "own")}, err
-				})
-
-				sent := map[string]string{"a": "A", "b": "B", "retried": "R", "none": "", "binary": "\x00", "long": strings.Repeat("x", outboxstore.MaxMetadata)}
-				inherited := map[string]string{"a": "A", "b": "B", "retried": "R", "none": "generated"}
-				var messages []*message.Message
-				want := map[string]string{}
-				for id, correlationID := range sent {
-					messages = append(messages, correlated(id, correlationID))
-					want[id+" published"] = inherited[id]
-					want[id+" returned"] = inherited[id]
-					want[id+" own"] = "own"
-				}
-
-				require.Equal(t, want, correlationIDs(b.outgoing(t, messages...)))
-			})
+	inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
+		b := newBench(t)
+		b.AddMiddleware(wm.CorrelationID, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				wm.SetCorrelationID("generated", msg) // keeps an existing ID
+				return next(msg)
+			}
 		})
-	}
+
+		failed := false
+		subscriber := router.Configure(b.subscriber(), cfg)
+		b.AddHandler("h", "in", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID == "retried" && !failed {
+				failed = true
+				return nil, errPlanned
+			}
+
+			published := message.NewMessageWithContext(msg.Context(), msg.UUID+" published", nil)
+			returned := message.Messages{
+				message.NewMessage(msg.UUID+" returned", nil),
+				correlated(msg.UUID+" own", "own"),
+			}
+			return returned, b.outbox.Publisher().Publish("out", published)
+		})
+
+		sent := map[string]string{
+			"a":       "A",
+			"b":       "B",
+			"retried": "R",
+			"none":    "",
+			"binary":  "\x00",
+			"long":    strings.Repeat("x", outboxstore.MaxMetadata),
+		}
+		inherited := map[string]string{"a": "A", "b": "B", "retried": "R", "none": "generated"}
+
+		var messages []*message.Message
+		want := map[string]string{}
+		for id, correlationID := range sent {
+			messages = append(messages, correlated(id, correlationID))
+			want[id+" published"] = inherited[id]
+			want[id+" returned"] = inherited[id]
+			want[id+" own"] = "own"
+		}
+
+		require.Equal(t, want, correlationIDs(b.outgoing(t, messages...)))
+	})
 }
 
 func TestC12_HandlerSetsTheCorrelationID(t *testing.T) {
@@ -100,7 +112,10 @@ func TestC12_HandlerSetsTheCorrelationID(t *testing.T) {
 			wm.SetCorrelationID("late", msg)
 			return message.Messages{out}, nil
 		})
-		require.Equal(t, map[string]string{"out": "late"}, correlationIDs(b.outgoing(t, message.NewMessage("1", nil))))
+
+		envelopes := b.outgoing(t, message.NewMessage("1", nil))
+
+		require.Equal(t, map[string]string{"out": "late"}, correlationIDs(envelopes))
 		require.Empty(t, out.Metadata, "the application's message is not modified")
 	})
 }
@@ -113,13 +128,14 @@ func TestC12_BatchDoesNotMixCorrelationIDs(t *testing.T) {
 		queue <- correlated("a", "A")
 		queue <- correlated("b", "B")
 
-		b.AddBatchHandler("h", "in", queue, cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
-			out := message.Messages{message.NewMessageWithContext(ctx, "summary", nil)}
-			for _, msg := range messages {
-				out = append(out, message.NewMessageWithContext(msg.Context(), msg.UUID, nil))
-			}
-			return out, nil
-		})
+		b.AddBatchHandler("h", "in", queue, cfg,
+			func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+				out := message.Messages{message.NewMessageWithContext(ctx, "summary", nil)}
+				for _, msg := range messages {
+					out = append(out, message.NewMessageWithContext(msg.Context(), msg.UUID, nil))
+				}
+				return out, nil
+			})
 
 		require.Equal(t, map[string]string{"a": "A", "b": "B", "summary": ""}, correlationIDs(b.outgoing(t)))
 	})
@@ -154,7 +170,12 @@ func TestRepublishedMessageDoesNotKeepItsInboxKey(t *testing.T) {
 		})
 
 		_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-			Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil), IdempotencyKey: "inbox key"},
+			Consumer: "h",
+			Envelope: outboxstore.Envelope{
+				Topic:          "in",
+				Message:        message.NewMessage("1", nil),
+				IdempotencyKey: "inbox key",
+			},
 		})
 		require.NoError(t, err)
 
@@ -177,6 +198,9 @@ func TestC12_RemovedCorrelationIDIsNotCopied(t *testing.T) {
 		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(*message.Message) ([]*message.Message, error) {
 			return message.Messages{message.NewMessage("out", nil)}, nil
 		})
-		require.Equal(t, map[string]string{"out": ""}, correlationIDs(b.outgoing(t, correlated("1", "untrusted"))))
+
+		envelopes := b.outgoing(t, correlated("1", "untrusted"))
+
+		require.Equal(t, map[string]string{"out": ""}, correlationIDs(envelopes))
 	})
 }

@@ -15,8 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
+// unreadableDelay returns a time so far in the future that its text cannot be parsed.
 func unreadableDelay() delay.Delay { return delay.Until(time.Unix(time.Now().UnixMilli(), 0)) }
 
+// acceptedBy returns the envelope with which the consumer's durable inbox accepts msg.
 func acceptedBy(consumer string, msg *message.Message) inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: "in", Message: msg}}
 }
@@ -40,14 +42,18 @@ func TestC5_AcceptedMessageWithAnUnreadableNewDelayIsNotPublished(t *testing.T) 
 func TestC5_AcceptWritesNothingIfADelayIsUnreadable(t *testing.T) {
 	plain := t.Context()
 	delayed := delay.WithContext(t.Context(), unreadableDelay())
-	for name, c := range map[string]struct{ call, message context.Context }{"call": {delayed, plain}, "message": {plain, delayed}} {
+	for name, c := range map[string]struct{ call, message context.Context }{
+		"call":    {call: delayed, message: plain},
+		"message": {call: plain, message: delayed},
+	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			valid := acceptedBy("a", message.NewMessage("1", nil))
 			valid.DueAt = time.Now()
 
 			require.NoError(t, b.cfg.UnitOfWork.Do(c.call, func(ctx context.Context) error {
-				_, err := b.inbox.Accept(ctx, valid, acceptedBy("a", message.NewMessageWithContext(c.message, "2", nil)))
+				_, err := b.inbox.Accept(ctx, valid,
+					acceptedBy("a", message.NewMessageWithContext(c.message, "2", nil)))
 				require.ErrorIs(t, err, outboxstore.ErrInvalid)
 				return nil
 			}))
@@ -62,9 +68,12 @@ func TestC5_AcceptWritesNothingIfADelayIsUnreadable(t *testing.T) {
 func TestUnreadableDelayOfARecurringMessageDoesNotFailStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, func(c *router.Config) {
-			c.Recurring = []router.Recurring{{Name: "r", Cron: "* * * * *", Topic: "out", Metadata: message.Metadata{delay.DelayedUntilKey: "soon"}}}
+			c.Recurring = []router.Recurring{
+				{Name: "r", Cron: "* * * * *", Topic: "out", Metadata: message.Metadata{delay.DelayedUntilKey: "soon"}},
+			}
 		})
-		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
+		b.AddConsumerHandler("h", "in", b.subscriber(), doNothing)
+
 		time.Sleep(time.Second) // so that a tick precedes the shutdown
 		require.Empty(t, b.outgoing(t))
 		require.True(t, b.log.Has("error", delay.DelayedUntilKey), b.log)

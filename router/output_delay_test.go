@@ -28,16 +28,21 @@ func (b *bench) delayHours(t *testing.T, messages ...*message.Message) map[strin
 	return hours
 }
 
-func delayedMessage(ctx context.Context, id string, hours time.Duration) *message.Message {
-	return message.NewMessageWithContext(delay.WithContext(ctx, delay.For(hours*time.Hour)), id, nil)
+func delayedMessage(ctx context.Context, id string, after time.Duration) *message.Message {
+	return message.NewMessageWithContext(delay.WithContext(ctx, delay.For(after)), id, nil)
 }
 
 // delayedOutput publishes and returns messages with and without delays.
 func (b *bench) delayedOutput(ctx context.Context) ([]*message.Message, error) {
 	inMetadata := message.NewMessage("metadata", nil)
 	delay.Message(inMetadata, delay.For(3*time.Hour))
-	return message.Messages{delayedMessage(ctx, "context", 2), message.NewMessage("plain", nil), inMetadata},
-		b.outbox.Publisher().Publish("out", delayedMessage(ctx, "published", 1))
+
+	returned := message.Messages{
+		delayedMessage(ctx, "context", 2*time.Hour),
+		message.NewMessage("plain", nil),
+		inMetadata,
+	}
+	return returned, b.outbox.Publisher().Publish("out", delayedMessage(ctx, "published", time.Hour))
 }
 
 // delayIncoming sets a delay that only messages with the incoming message's context inherit.
@@ -48,8 +53,13 @@ func delayIncoming(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
+// inEachMode runs test on a fake clock, with a transactional, a shared and a leased handler.
 func inEachMode(t *testing.T, test func(*testing.T, router.SubscriberConfig)) {
-	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 10}, "leased": {Mode: router.Leased}} {
+	for name, cfg := range map[string]router.SubscriberConfig{
+		"transactional": {},
+		"shared":        {Batch: 10},
+		"leased":        {Mode: router.Leased},
+	} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, cfg) }) })
 	}
 }
@@ -59,9 +69,11 @@ func TestC5_DelaysOfOutgoingMessages(t *testing.T) {
 	inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
 		b := newBench(t)
 		b.AddMiddleware(delayIncoming)
-		b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+		subscriber := router.Configure(b.subscriber(), cfg)
+		b.AddHandler("h", "in", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			return b.delayedOutput(msg.Context())
 		})
+
 		require.Equal(t, want, b.delayHours(t, message.NewMessage("1", nil)))
 	})
 
@@ -71,12 +83,14 @@ func TestC5_DelaysOfOutgoingMessages(t *testing.T) {
 			queue := make(fake.Subscriber, 2)
 			queue <- message.NewMessage("1", nil)
 			queue <- message.NewMessage("2", nil)
+
 			b.AddMiddleware(delayIncoming)
 			cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
+			b.AddBatchHandler("h", "in", queue, cfg,
+				func(ctx context.Context, _ []*message.Message) ([]*message.Message, error) {
+					return b.delayedOutput(ctx)
+				})
 
-			b.AddBatchHandler("h", "in", queue, cfg, func(ctx context.Context, _ []*message.Message) ([]*message.Message, error) {
-				return b.delayedOutput(ctx)
-			})
 			require.Equal(t, want, b.delayHours(t))
 		})
 	})
@@ -104,10 +118,14 @@ func TestC5_DefaultDelayOfTheHandlersPublisher(t *testing.T) {
 					add = b.Router.Router.AddHandler
 				}
 
-				add("h", "in", router.Configure(b.subscriber(), cfg), "out", publisher, func(msg *message.Message) ([]*message.Message, error) {
+				subscriber := router.Configure(b.subscriber(), cfg)
+				add("h", "in", subscriber, "out", publisher, func(msg *message.Message) ([]*message.Message, error) {
 					return b.delayedOutput(msg.Context())
 				})
-				require.Equal(t, map[string]int{"published": 1, "context": 2, "metadata": 3, "plain": 5}, b.delayHours(t, message.NewMessage("1", nil)))
+
+				hours := b.delayHours(t, message.NewMessage("1", nil))
+
+				require.Equal(t, map[string]int{"published": 1, "context": 2, "metadata": 3, "plain": 5}, hours)
 				require.NotContains(t, b.log.String(), "handler_publisher_unused")
 			})
 		})
@@ -120,10 +138,15 @@ func TestC5_StoredMessageIsDelayedAgain(t *testing.T) {
 		b := newBench(t)
 		stored, err := inboxstore.NewPublisher(b.inbox, inboxstore.PublisherConfig{Own: true})
 		require.NoError(t, err)
-		earlier := message.NewMessageWithContext(delay.WithContext(t.Context(), delay.For(10*time.Second)), "earlier", nil)
-		require.NoError(t, stored.Publish("h", earlier, message.NewMessage("metadata", nil), message.NewMessage("context", nil), delayedMessage(t.Context(), "not due", 1)))
+		require.NoError(t, stored.Publish("h",
+			delayedMessage(t.Context(), "earlier", 10*time.Second),
+			message.NewMessage("metadata", nil),
+			message.NewMessage("context", nil),
+			delayedMessage(t.Context(), "not due", time.Hour),
+		))
 
-		b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+		subscriber := router.Configure(b.subscriber(), cfg)
+		b.AddHandler("h", "in", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			switch msg.UUID {
 			case "metadata":
 				outboxstore.SetOrderingKey(msg, "key")
@@ -143,15 +166,16 @@ func TestC5_DelayOnError(t *testing.T) {
 	onError := wm.DelayOnError{InitialInterval: time.Hour, MaxInterval: time.Hour, Multiplier: 2}
 	inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
 		b := newBench(t, func(c *router.Config) { c.Retry.Tries = 2 })
-		failed := false
-		poison, err := wm.PoisonQueueWithFilter(b.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}), "poison", func(err error) bool {
+		outbox := b.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
+		poison, err := wm.PoisonQueueWithFilter(outbox, "poison", func(err error) bool {
 			return errors.Is(err, errPoison)
 		})
 		require.NoError(t, err)
-
 		b.AddMiddleware(poison, onError.Middleware)
 
-		b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+		failed := false
+		subscriber := router.Configure(b.subscriber(), cfg)
+		b.AddHandler("h", "in", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "poisoned" {
 				return nil, errPoison
 			}
@@ -162,6 +186,8 @@ func TestC5_DelayOnError(t *testing.T) {
 			return message.Messages{msg}, nil
 		})
 
-		require.Equal(t, map[string]int{"poisoned": 1, "retried": 0}, b.delayHours(t, message.NewMessage("poisoned", nil), message.NewMessage("retried", nil)))
+		hours := b.delayHours(t, message.NewMessage("poisoned", nil), message.NewMessage("retried", nil))
+
+		require.Equal(t, map[string]int{"poisoned": 1, "retried": 0}, hours)
 	})
 }

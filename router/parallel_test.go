@@ -15,15 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// competing is a broker with one queue. Each of its subscriptions has one message in flight.
-type competing struct {
+// competingBroker is a broker with one queue. Each of its subscriptions has one message in flight.
+type competingBroker struct {
 	queue         chan string
 	mu            sync.Mutex
 	subscriptions int
 	refuse        int // the number of the subscription that fails
 }
 
-func (c *competing) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (c *competingBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -58,22 +58,27 @@ func (c *competing) Subscribe(ctx context.Context, _ string) (<-chan *message.Me
 	return out, nil
 }
 
-func (*competing) Close() error { return nil }
+func (*competingBroker) Close() error { return nil }
 
-// A1, A4: Parallel handles n messages concurrently under one consumer name, so a duplicate on another subscription is skipped.
+// A1, A4: Parallel handles n messages concurrently under one consumer name, so a duplicate on another subscription is
+// skipped.
 func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 	configure := func(s message.Subscriber) message.Subscriber {
 		return router.Configure(s, router.SubscriberConfig{Consumer: "billing"})
 	}
 	for name, wrap := range map[string]func(message.Subscriber) message.Subscriber{
-		"inside of Configure": func(s message.Subscriber) message.Subscriber { return configure(router.Parallel(s, 16)) },
-		"around Configure":    func(s message.Subscriber) message.Subscriber { return router.Parallel(configure(s), 16) },
+		"inside of Configure": func(s message.Subscriber) message.Subscriber {
+			return configure(router.Parallel(s, 16))
+		},
+		"around Configure": func(s message.Subscriber) message.Subscriber {
+			return router.Parallel(configure(s), 16)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			broker := &competing{queue: make(chan string, 100)}
+			broker := &competingBroker{queue: make(chan string, 100)}
 			b := newBench(t)
 			begun := make(chan string, 100)
-			finish := make(chan bool)
+			finish := make(chan struct{})
 			b.AddConsumerHandler("h", "in", wrap(broker), func(msg *message.Message) error {
 				begun <- msg.UUID
 				<-finish
@@ -92,13 +97,12 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 
 			require.Len(t, seen, 16, "at once")
 			close(finish)
-
 			for i := range 16 {
 				broker.queue <- fmt.Sprint("m", i)
 			}
-
 			broker.queue <- "last"
 			require.Equal(t, "last", testutil.Receive(t, "the handler's start", begun), "the others are duplicates")
+
 			stop()
 			require.Empty(t, begun)
 			require.Equal(t, 16, broker.subscriptions)
@@ -107,13 +111,13 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 	}
 }
 
-// wide is a subscriber with many messages in flight.
-type wide struct {
+// inFlightRecorder is a subscriber with many messages in flight.
+type inFlightRecorder struct {
 	fake.Subscriber
 	asked chan int
 }
 
-func (w wide) WithInFlight(n int) message.Subscriber {
+func (w inFlightRecorder) WithInFlight(n int) message.Subscriber {
 	w.asked <- n
 	return w
 }
@@ -123,23 +127,22 @@ func TestParallelWindow(t *testing.T) {
 	in := make(chan *message.Message)
 	asked := make(chan int, 1)
 	b := newBench(t)
-	b.AddConsumerHandler("h", "in", router.Parallel(wide{in, asked}, 7), nothing)
+	b.AddConsumerHandler("h", "in", router.Parallel(inFlightRecorder{Subscriber: in, asked: asked}, 7), doNothing)
 	require.Equal(t, 7, testutil.Receive(t, "the subscriber's limit", asked))
 
-	stop := testutil.Run(t, b)
+	testutil.Run(t, b)
 	msg := message.NewMessage("m", []byte("{}"))
 	in <- msg
-	testutil.Receive(t, "the ack", msg.Acked())
-	stop()
+	testutil.Receive(t, "the message's ack", msg.Acked())
 }
 
-// roomy is a subscriber that adapts its in-flight limit to the batch size.
-type roomy struct {
+// batchSizeRecorder is a subscriber that adapts its in-flight limit to the batch size.
+type batchSizeRecorder struct {
 	fake.Subscriber
 	asked chan int
 }
 
-func (r roomy) WithBatches(n int) message.Subscriber {
+func (r batchSizeRecorder) WithBatches(n int) message.Subscriber {
 	r.asked <- n
 	return r
 }
@@ -149,44 +152,47 @@ func TestBatchWindow(t *testing.T) {
 	in := make(chan *message.Message)
 	asked := make(chan int, 2)
 	b := newBench(t)
-	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
 
-	b.AddBatchHandler("default", "in", roomy{in, asked}, router.BatchConfig{}, batch)
+	b.AddBatchHandler("default", "in", batchSizeRecorder{Subscriber: in, asked: asked},
+		router.BatchConfig{}, ignoreBatch)
 	require.Equal(t, 100, testutil.Receive(t, "the subscriber's limit", asked))
 
-	b.AddBatchHandler("configured", "in", router.Configure(roomy{in, asked}, router.SubscriberConfig{Consumer: "billing"}), router.BatchConfig{MaxMessages: 7}, batch)
+	configured := router.Configure(batchSizeRecorder{Subscriber: in, asked: asked},
+		router.SubscriberConfig{Consumer: "billing"})
+	b.AddBatchHandler("configured", "in", configured, router.BatchConfig{MaxMessages: 7}, ignoreBatch)
 	require.Equal(t, 7, testutil.Receive(t, "the subscriber's limit", asked))
 
-	stop := testutil.Run(t, b)
+	testutil.Run(t, b)
 	for range 2 {
 		msg := message.NewMessage("m", []byte("{}"))
 		in <- msg
-		testutil.Receive(t, "the ack", msg.Acked())
+		testutil.Receive(t, "the message's ack", msg.Acked())
 	}
-
-	stop()
 }
 
 // A14: startup rejects invalid uses of Parallel.
 func TestA14_ParallelFaults(t *testing.T) {
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	b := newBench(t)
-	b.AddConsumerHandler("fan-out", "in", router.Configure(router.Parallel(broker, 2), router.SubscriberConfig{EnableInbox: router.On}), nothing)
-	b.AddConsumerHandler("none", "in", router.Parallel(b.subscriber(), 0), nothing)
-	b.AddConsumerHandler("nil", "in", router.Parallel(nil, 2), nothing)
-	b.AddConsumerHandler("nil inside", "in", router.Parallel(router.Configure(nil, router.SubscriberConfig{Consumer: "c"}), 2), nothing)
+	fanOut := router.Configure(router.Parallel(broker, 2), router.SubscriberConfig{EnableInbox: router.On})
+	b.AddConsumerHandler("fan-out", "in", fanOut, doNothing)
+	b.AddConsumerHandler("none", "in", router.Parallel(b.subscriber(), 0), doNothing)
+	b.AddConsumerHandler("nil", "in", router.Parallel(nil, 2), doNothing)
+	nilInside := router.Parallel(router.Configure(nil, router.SubscriberConfig{Consumer: "c"}), 2)
+	b.AddConsumerHandler("nil inside", "in", nilInside, doNothing)
 
 	err := b.Run(t.Context())
 	require.ErrorContains(t, err, `handler "nil" has no subscriber`)
 	require.ErrorContains(t, err, `handler "nil inside" has no subscriber`)
-	require.ErrorContains(t, err, `handler "fan-out": Parallel cannot be used with GoChannel, because each of the 2 subscriptions would receive every message`)
+	require.ErrorContains(t, err, `handler "fan-out": Parallel cannot be used with GoChannel, `+
+		`because each of the 2 subscriptions would receive every message`)
 	require.ErrorContains(t, err, `handler "none": Parallel requires at least 1 subscription, got 0`)
 	require.NoError(t, broker.Close())
 }
 
 // D5: if one subscription fails, the others are canceled.
 func TestD5_ParallelSubscribesAllOrNone(t *testing.T) {
-	broker := &competing{queue: make(chan string), refuse: 3}
+	broker := &competingBroker{queue: make(chan string), refuse: 3}
 	_, err := router.Parallel(broker, 5).Subscribe(t.Context(), "in")
 	require.ErrorIs(t, err, errPlanned)
 	require.Equal(t, 3, broker.subscriptions)

@@ -28,6 +28,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	deadLetter := router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}
 	b := newBench(t, func(c *router.Config) { c.DeadLetter = deadLetter })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, handler)
+
 	stop := testutil.Run(t, b)
 	b.publish(t, "in", "m")
 	got := testutil.Receive(t, "the handler's call stack", layers)
@@ -47,13 +48,18 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 
 	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
 	require.NoError(t, err)
-	want := slices.DeleteFunc(testutil.Receive(t, "the handler's call stack", layers), func(file string) bool { return strings.HasPrefix(file, "chain.go:") }) // the router names consumers itself
+
+	// The router names consumers itself, so it lacks the stage in chain.go.
+	want := slices.DeleteFunc(testutil.Receive(t, "the handler's call stack", layers), func(file string) bool {
+		return strings.HasPrefix(file, "chain.go:")
+	})
 	require.Contains(t, want[0], "settle.go:")
 	require.Contains(t, want[len(want)-1], "application.go:")
 	require.Equal(t, slices.Compact(want), got)
 }
 
-// middlewaresOnStack returns the files and lines of the packages middleware and pipeline on the call stack, outermost first.
+// middlewaresOnStack returns the files and lines of the packages middleware and pipeline on the call stack, outermost
+// first.
 func middlewaresOnStack() (files []string) {
 	var callers [256]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
@@ -61,7 +67,10 @@ func middlewaresOnStack() (files []string) {
 		var frame runtime.Frame
 		frame, more = frames.Next()
 		dir, file := path.Split(frame.File)
-		if (path.Base(dir) == "middleware" || path.Base(dir) == "pipeline") && !strings.HasSuffix(dir, "/message/router/middleware/") { // exclude Watermill's middleware package
+
+		isStage := path.Base(dir) == "middleware" || path.Base(dir) == "pipeline"
+		isWatermills := strings.HasSuffix(dir, "/message/router/middleware/")
+		if isStage && !isWatermills {
 			files = append(files, fmt.Sprint(file, ":", frame.Line))
 		}
 	}

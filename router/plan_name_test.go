@@ -29,23 +29,49 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 		wrap                              func(subscriber) subscriber
 		want                              string
 	}{
-		"service":             {"shop", "billing", "billing", "orders", nil, "billing"},
-		"other handler name":  {"", "charge", "billing", "orders", nil, "billing"},
-		"consumer from topic": {"shop", "charge", "", "billing", nil, "billing"},
-		"wrapper":             {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return wrapped{s} }, "billing"},
-		"closure":             {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return fake.SubscriberFunc(s.Subscribe) }, "billing"},
-		"parallel":            {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return router.Parallel(s, 2) }, "billing"},
-		"other consumer": {"", "charge", "billing", "orders", func(s subscriber) subscriber {
-			return router.Configure(s, router.SubscriberConfig{Consumer: "payments"})
-		}, "billing"},
+		"service": {
+			service:  "shop",
+			handler:  "billing",
+			consumer: "billing",
+			topic:    "orders",
+			want:     "billing",
+		},
+		"other handler name":  {handler: "charge", consumer: "billing", topic: "orders", want: "billing"},
+		"consumer from topic": {service: "shop", handler: "charge", topic: "billing", want: "billing"},
+		"wrapper": {
+			service: "shop", handler: "charge", consumer: "billing", topic: "orders",
+			wrap: func(s subscriber) subscriber { return wrapped{s} },
+			want: "billing",
+		},
+		"closure": {
+			service: "shop", handler: "charge", consumer: "billing", topic: "orders",
+			wrap: func(s subscriber) subscriber { return fake.SubscriberFunc(s.Subscribe) },
+			want: "billing",
+		},
+		"parallel": {
+			service: "shop", handler: "charge", consumer: "billing", topic: "orders",
+			wrap: func(s subscriber) subscriber { return router.Parallel(s, 2) },
+			want: "billing",
+		},
+		"other consumer": {
+			handler: "charge", consumer: "billing", topic: "orders",
+			wrap: func(s subscriber) subscriber {
+				return router.Configure(s, router.SubscriberConfig{Consumer: "payments"})
+			},
+			want: "billing",
+		},
 		// The subscriber cannot report its consumer, so the plan keeps the handler's name.
-		"replaced context": {"shop", "charge", "billing", "orders", func(s subscriber) subscriber {
-			return fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
-				own, cancel := context.WithCancel(context.Background())
-				context.AfterFunc(ctx, cancel)
-				return s.Subscribe(own, topic)
-			})
-		}, "shop/charge"},
+		"replaced context": {
+			service: "shop", handler: "charge", consumer: "billing", topic: "orders",
+			wrap: func(s subscriber) subscriber {
+				return fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+					own, cancel := context.WithCancel(context.Background())
+					context.AfterFunc(ctx, cancel)
+					return s.Subscribe(own, topic)
+				})
+			},
+			want: "shop/charge",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -64,22 +90,27 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 				}
 
 				var runs atomic.Int64
-				b.AddConsumerHandler(c.handler, c.topic, source, func(*message.Message) error { runs.Add(1); return nil })
+				b.AddConsumerHandler(c.handler, c.topic, source, func(*message.Message) error {
+					runs.Add(1)
+					return nil
+				})
+
 				testutil.Run(t, b)
 				require.True(t, b.log.Has("info", "Handler plan", "consumer="+c.want), b.log)
 
 				_, err = b.inbox.Pause(t.Context(), inbox.Pause{Name: c.want})
 				require.NoError(t, err)
 				time.Sleep(5 * time.Second)
-				acceptForBilling(t, b, "a")
-
+				b.acceptMessage(t, "billing", "orders", message.NewMessage("a", nil))
 				time.Sleep(time.Minute)
+
 				require.Zero(t, runs.Load())
 				require.True(t, b.log.Has("info", "Consumer is paused", "consumer="+c.want), b.log)
 
 				_, err = b.inbox.Resume(t.Context(), c.want)
 				require.NoError(t, err)
 				time.Sleep(10 * time.Minute)
+
 				require.EqualValues(t, 1, runs.Load())
 
 				consumers := consumersInMetrics(t, reader)
@@ -100,20 +131,25 @@ func TestB12_InboxSubscribersCanShareAConsumer(t *testing.T) {
 		for _, handler := range []string{"orders", "refunds"} {
 			stored, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
 			require.NoError(t, err)
-			b.AddConsumerHandler(handler, handler, stored, func(*message.Message) error { runs.Add(1); return nil })
+			b.AddConsumerHandler(handler, handler, stored, func(*message.Message) error {
+				runs.Add(1)
+				return nil
+			})
 		}
 
 		testutil.Run(t, b)
-		acceptForBilling(t, b, "a")
+		b.acceptMessage(t, "billing", "orders", message.NewMessage("a", nil))
 		time.Sleep(time.Minute)
+
 		require.EqualValues(t, 1, runs.Load())
 	})
 }
 
-func acceptForBilling(t *testing.T, b *bench, id string) {
-	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)},
-	})
+// acceptMessage puts msg into the consumer's durable inbox, under a topic.
+func (b *bench) acceptMessage(t *testing.T, consumer, topic string, msg *message.Message) {
+	t.Helper()
+	envelope := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: topic, Message: msg}}
+	_, err := b.inbox.AcceptOwn(t.Context(), envelope)
 	require.NoError(t, err)
 }
 

@@ -29,6 +29,7 @@ type setup struct {
 	opaque     bool // the store is in a wrapper that the router cannot see through
 }
 
+// resolve returns the handler's plan, which must be valid, and the warnings that startup would log.
 func (s setup) resolve(t *testing.T) (plan, []string) {
 	cfg := s.router
 	cfg.UnitOfWork = uow.NewMemory()
@@ -105,70 +106,281 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		warning   string // a part of each warning, separated by "; "
 	}{
 		// An ordered subscriber holds the message. An unordered subscriber stores it.
-		{"Kafka", setup{subscriber: kafka}, failHold, defaults, "7", ""},
-		{"watermill-sql", setup{subscriber: sqlPubSub}, failHold, defaults, "7", ""},
-		{"RabbitMQ, one in flight", setup{subscriber: rabbit{inFlight: 1}}, failHold, defaults, "7", ""},
-		{"RabbitMQ", setup{subscriber: rabbit{inFlight: 16}}, failStore, defaults, "7", ""},
-		{"watermill-amqp", setup{subscriber: amqp}, failStore, defaults, "7", ""},
-		{"SQS", setup{subscriber: sqs, topic: "orders"}, failStore, defaults, "7", ""},
-		{"SQS FIFO", setup{subscriber: sqs, topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
-		{"SQS FIFO in parallel", setup{subscriber: Parallel(sqs, 3), topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
-		{"SQS FIFO in parallel and ordered", setup{subscriber: Parallel(sqs, 3), topic: "orders.fifo", own: SubscriberConfig{Ordered: On, OrderingKey: key}}, failHold, defaults, "7", ""},
-		{"SNS", setup{subscriber: transport.NamedSubscriber("sns.Subscriber")}, failStore, defaults, "7", ""},
-		{"SNS FIFO", setup{subscriber: transport.NamedSubscriber("sns.Subscriber"), topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
-		{"decorated SQS", setup{subscriber: decorated(sqs)}, failHoldUntilConcurrent, defaults, "7", "blocks this queue"},
-		{"Google Pub/Sub in parallel", setup{subscriber: Parallel(googlePubSub, 8), own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", "MaxOutstandingMessages"},
-		{"Google Pub/Sub can have ordering keys", setup{subscriber: googlePubSub}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
-		{"inbox subscriber", setup{subscriber: fromInbox}, failStore, defaults, "7", ""},
-		{"unknown subscriber", setup{}, failHoldUntilConcurrent, defaults, "7", ""},
+		{name: "Kafka", setup: setup{subscriber: kafka}, onFailure: failHold, backoff: defaults, attempts: "7"},
+		{
+			name:      "watermill-sql",
+			setup:     setup{subscriber: sqlPubSub},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "RabbitMQ, one in flight",
+			setup:     setup{subscriber: rabbit{inFlight: 1}},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "RabbitMQ",
+			setup:     setup{subscriber: rabbit{inFlight: 16}},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "watermill-amqp",
+			setup:     setup{subscriber: amqp},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "SQS",
+			setup:     setup{subscriber: sqs, topic: "orders"},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "SQS FIFO",
+			setup:     setup{subscriber: sqs, topic: "orders.fifo"},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+			warning: "SubscriberConfig.Ordered",
+		},
+		{
+			name:      "SQS FIFO in parallel",
+			setup:     setup{subscriber: Parallel(sqs, 3), topic: "orders.fifo"},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+			warning: "SubscriberConfig.Ordered",
+		},
+		{
+			name: "SQS FIFO in parallel and ordered",
+			setup: setup{
+				subscriber: Parallel(sqs, 3),
+				topic:      "orders.fifo",
+				own:        SubscriberConfig{Ordered: On, OrderingKey: key},
+			},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "SNS",
+			setup:     setup{subscriber: transport.NamedSubscriber("sns.Subscriber")},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "SNS FIFO",
+			setup:     setup{subscriber: transport.NamedSubscriber("sns.Subscriber"), topic: "orders.fifo"},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+			warning: "SubscriberConfig.Ordered",
+		},
+		{
+			name:      "decorated SQS",
+			setup:     setup{subscriber: decorated(sqs)},
+			onFailure: failHoldUntilConcurrent, backoff: defaults, attempts: "7",
+			warning: "blocks this queue",
+		},
+		{
+			name:      "Google Pub/Sub in parallel",
+			setup:     setup{subscriber: Parallel(googlePubSub, 8), own: SubscriberConfig{Ordered: On}},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+			warning: "MaxOutstandingMessages",
+		},
+		{
+			name:      "Google Pub/Sub can have ordering keys",
+			setup:     setup{subscriber: googlePubSub},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+			warning: "SubscriberConfig.Ordered",
+		},
+		{
+			name:      "inbox subscriber",
+			setup:     setup{subscriber: fromInbox},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "unknown subscriber",
+			setup:     setup{},
+			onFailure: failHoldUntilConcurrent, backoff: defaults, attempts: "7",
+		},
 
 		// A wrapper never removes an order. Parallel does, unless the broker keeps it across subscriptions.
-		{"decorated Kafka", setup{subscriber: decorated(decorated(kafka))}, failHold, defaults, "7", ""},
-		{"decorated RabbitMQ, one in flight", setup{subscriber: decorated(rabbit{inFlight: 1})}, failHold, defaults, "7", ""},
-		{"decorated watermill-amqp", setup{subscriber: decorated(amqp)}, failHoldUntilConcurrent, defaults, "7", "blocks this queue"},
-		{"decorated inbox subscriber", setup{subscriber: decorated(fromInbox)}, failStore, defaults, "7", ""},
-		{"Parallel", setup{subscriber: Parallel(decorated(rabbit{inFlight: 1}), 4)}, failStore, defaults, "7", ""},
-		{"Parallel of Kafka", setup{subscriber: Parallel(kafka, 4)}, failHold, defaults, "7", ""},
+		{
+			name:      "decorated Kafka",
+			setup:     setup{subscriber: decorated(decorated(kafka))},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "decorated RabbitMQ, one in flight",
+			setup:     setup{subscriber: decorated(rabbit{inFlight: 1})},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "decorated watermill-amqp",
+			setup:     setup{subscriber: decorated(amqp)},
+			onFailure: failHoldUntilConcurrent, backoff: defaults, attempts: "7",
+			warning: "blocks this queue",
+		},
+		{
+			name:      "decorated inbox subscriber",
+			setup:     setup{subscriber: decorated(fromInbox)},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Parallel",
+			setup:     setup{subscriber: Parallel(decorated(rabbit{inFlight: 1}), 4)},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Parallel of Kafka",
+			setup:     setup{subscriber: Parallel(kafka, 4)},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
 
 		// Settings override inference. The subscriber's settings override the router's.
-		{"Ordered on", setup{own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
-		{"Ordered off", setup{subscriber: kafka, own: SubscriberConfig{Ordered: Off}}, failStore, defaults, "7", ""},
-		{"Ordered off for Google Pub/Sub", setup{subscriber: googlePubSub, own: SubscriberConfig{Ordered: Off}}, failStore, defaults, "7", ""},
-		{"Ordered on, but concurrent", setup{subscriber: rabbit{inFlight: 16}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", "InFlight to 1"},
-		{"Aside on", setup{subscriber: kafka, router: Config{Retry: Retry{Aside: On}}}, failStore, defaults, "7", ""},
-		{"Aside off", setup{subscriber: amqp, own: retry(Retry{Aside: Off})}, failHold, defaults, "7", ""},
-		{"Ordered beats the router's Aside", setup{router: Config{Retry: Retry{Aside: On}}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
+		{
+			name:      "Ordered on",
+			setup:     setup{own: SubscriberConfig{Ordered: On}},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Ordered off",
+			setup:     setup{subscriber: kafka, own: SubscriberConfig{Ordered: Off}},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Ordered off for Google Pub/Sub",
+			setup:     setup{subscriber: googlePubSub, own: SubscriberConfig{Ordered: Off}},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Ordered on, but concurrent",
+			setup:     setup{subscriber: rabbit{inFlight: 16}, own: SubscriberConfig{Ordered: On}},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+			warning: "InFlight to 1",
+		},
+		{
+			name:      "Aside on",
+			setup:     setup{subscriber: kafka, router: Config{Retry: Retry{Aside: On}}},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Aside off",
+			setup:     setup{subscriber: amqp, own: retry(Retry{Aside: Off})},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Ordered beats the router's Aside",
+			setup:     setup{router: Config{Retry: Retry{Aside: On}}, own: SubscriberConfig{Ordered: On}},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
 
 		// The backoff schedule.
-		{"Pauses", setup{subscriber: amqp, own: retry(Retry{Pauses: minute})}, failStore, "[1m0s]", "2", ""},
-		{"Pauses and MaxAttempts", setup{subscriber: amqp, own: retry(Retry{Pauses: minute, MaxAttempts: 10})}, failStore, "[1m0s]", "10", ""},
-		{"never dead", setup{subscriber: amqp, own: retry(Retry{Pauses: minute, MaxAttempts: -1})}, failStore, "[1m0s]", "unlimited", ""},
-		{"short retention", setup{subscriber: amqp, router: Config{Retention: Retention{Processed: 2 * time.Hour}}}, failStore, "[2s 10s 1m0s 5m0s 30m0s]", "6", ""},
-		{"MaxAttempts alone", setup{subscriber: amqp, router: Config{Retry: Retry{MaxAttempts: 10}}}, failNack, none, "10", "turns delayed retries off"},
-		{"MaxAttempts replaces the router's Pauses", setup{router: Config{Retry: Retry{Pauses: minute}}, own: retry(Retry{MaxAttempts: 10})}, failNack, none, "10", "turns delayed retries off"},
-		{"MaxAttempts with empty Pauses", setup{own: retry(Retry{MaxAttempts: 10, Pauses: []time.Duration{}})}, failNack, none, "10", ""},
-		{"a single attempt", setup{own: retry(Retry{MaxAttempts: 1})}, failNack, none, "1", ""},
+		{
+			name:      "Pauses",
+			setup:     setup{subscriber: amqp, own: retry(Retry{Pauses: minute})},
+			onFailure: failStore, backoff: "[1m0s]", attempts: "2",
+		},
+		{
+			name:      "Pauses and MaxAttempts",
+			setup:     setup{subscriber: amqp, own: retry(Retry{Pauses: minute, MaxAttempts: 10})},
+			onFailure: failStore, backoff: "[1m0s]", attempts: "10",
+		},
+		{
+			name:      "never dead",
+			setup:     setup{subscriber: amqp, own: retry(Retry{Pauses: minute, MaxAttempts: -1})},
+			onFailure: failStore, backoff: "[1m0s]", attempts: "unlimited",
+		},
+		{
+			name:      "short retention",
+			setup:     setup{subscriber: amqp, router: Config{Retention: Retention{Processed: 2 * time.Hour}}},
+			onFailure: failStore, backoff: "[2s 10s 1m0s 5m0s 30m0s]", attempts: "6",
+		},
+		{
+			name:      "MaxAttempts alone",
+			setup:     setup{subscriber: amqp, router: Config{Retry: Retry{MaxAttempts: 10}}},
+			onFailure: failNack, backoff: none, attempts: "10",
+			warning: "turns delayed retries off",
+		},
+		{
+			name:      "MaxAttempts replaces the router's Pauses",
+			setup:     setup{router: Config{Retry: Retry{Pauses: minute}}, own: retry(Retry{MaxAttempts: 10})},
+			onFailure: failNack, backoff: none, attempts: "10",
+			warning: "turns delayed retries off",
+		},
+		{
+			name:      "MaxAttempts with empty Pauses",
+			setup:     setup{own: retry(Retry{MaxAttempts: 10, Pauses: []time.Duration{}})},
+			onFailure: failNack, backoff: none, attempts: "10",
+		},
+		{
+			name:      "a single attempt",
+			setup:     setup{own: retry(Retry{MaxAttempts: 1})},
+			onFailure: failNack, backoff: none, attempts: "1",
+		},
 
 		// Dead-lettering outside the inbox.
-		{"dead-letter topic", setup{subscriber: amqp, router: Config{DeadLetter: DeadLetter{Topic: "dead"}}}, failTopic, defaults, "7", ""},
-		{"dead-letter exchange", setup{subscriber: rabbit{deadLetters: true}}, failBroker, none, "set by the broker", ""},
-		{"decorated, and a nack discards", setup{subscriber: decorated(rabbit{deadLetters: true})}, failStore, defaults, "7", "lose their order; AddSubscriberDecorators"},
-		{"Ordered beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
-		{"Pauses beat the exchange", setup{subscriber: rabbit{deadLetters: true}, own: retry(Retry{Pauses: minute})}, failStore, "[1m0s]", "2", ""},
-		{"OrderingKey beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{OrderingKey: key}}, failHold, defaults, "7", ""},
+		{
+			name:      "dead-letter topic",
+			setup:     setup{subscriber: amqp, router: Config{DeadLetter: DeadLetter{Topic: "dead"}}},
+			onFailure: failTopic, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "dead-letter exchange",
+			setup:     setup{subscriber: rabbit{deadLetters: true}},
+			onFailure: failBroker, backoff: none, attempts: "set by the broker",
+		},
+		{
+			name:      "decorated, and a nack discards",
+			setup:     setup{subscriber: decorated(rabbit{deadLetters: true})},
+			onFailure: failStore, backoff: defaults, attempts: "7",
+			warning: "lose their order; AddSubscriberDecorators",
+		},
+		{
+			name:      "Ordered beats the exchange",
+			setup:     setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{Ordered: On}},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
+		{
+			name:      "Pauses beat the exchange",
+			setup:     setup{subscriber: rabbit{deadLetters: true}, own: retry(Retry{Pauses: minute})},
+			onFailure: failStore, backoff: "[1m0s]", attempts: "2",
+		},
+		{
+			name: "OrderingKey beats the exchange",
+			setup: setup{
+				subscriber: rabbit{inFlight: 1, deadLetters: true},
+				own:        SubscriberConfig{OrderingKey: key},
+			},
+			onFailure: failHold, backoff: defaults, attempts: "7",
+		},
 
 		// Without stored messages, there is no backoff.
-		{"EnableAccepted off", setup{own: SubscriberConfig{EnableAccepted: Off}}, failNack, none, "5", ""},
-		{"EnableAccepted off with Pauses", setup{router: Config{EnableAccepted: Off, Retry: Retry{Pauses: minute}}}, failNack, none, "5", "Retry.Pauses has no effect"},
-		{"opaque store", setup{opaque: true}, failNack, none, "5", "Unwrap"},
-		{"inbox off", setup{own: SubscriberConfig{EnableInbox: Off}}, failNack, none, "unlimited", "may be processed twice"},
-		{"no inbox", setup{noInbox: true}, failNack, none, "unlimited", ""},
-		{"GoChannel", setup{subscriber: goChannel}, failNack, none, "unlimited", ""},
+		{
+			name:      "EnableAccepted off",
+			setup:     setup{own: SubscriberConfig{EnableAccepted: Off}},
+			onFailure: failNack, backoff: none, attempts: "5",
+		},
+		{
+			name:      "EnableAccepted off with Pauses",
+			setup:     setup{router: Config{EnableAccepted: Off, Retry: Retry{Pauses: minute}}},
+			onFailure: failNack, backoff: none, attempts: "5",
+			warning: "Retry.Pauses has no effect",
+		},
+		{
+			name:      "opaque store",
+			setup:     setup{opaque: true},
+			onFailure: failNack, backoff: none, attempts: "5",
+			warning: "Unwrap",
+		},
+		{
+			name:      "inbox off",
+			setup:     setup{own: SubscriberConfig{EnableInbox: Off}},
+			onFailure: failNack, backoff: none, attempts: "unlimited",
+			warning: "may be processed twice",
+		},
+		{name: "no inbox", setup: setup{noInbox: true}, onFailure: failNack, backoff: none, attempts: "unlimited"},
+		{
+			name:      "GoChannel",
+			setup:     setup{subscriber: goChannel},
+			onFailure: failNack, backoff: none, attempts: "unlimited",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p, warnings := test.setup.resolve(t)
 			fields := p.logFields()
-			assert.Equal(t, []any{string(test.onFailure), test.backoff, test.attempts}, []any{fields["on_failure"], fields["backoff"], fields["max_attempts"]})
+			assert.Equal(t, string(test.onFailure), fields["on_failure"])
+			assert.Equal(t, test.backoff, fields["backoff"])
+			assert.Equal(t, test.attempts, fields["max_attempts"])
 			assert.NotEmpty(t, fields["on_failure_reason"])
 
 			want := strings.FieldsFunc(test.warning, func(r rune) bool { return r == ';' })
@@ -187,42 +399,59 @@ func TestB6_ResolveShortenedSchedule(t *testing.T) {
 	accepted := func(low, high time.Duration) Config {
 		return Config{Accepted: inboxstore.SubscriberConfig{MinRetry: low, MaxRetry: high}}
 	}
-	short := accepted(time.Second, 0)
 
+	short := accepted(time.Second, 0)
 	topic := DeadLetter{Topic: "dead"}
 	minute := Retry{Pauses: []time.Duration{time.Minute}}
 	both := Config{DeadLetter: topic, Retry: minute}
 	for name, test := range map[string]struct {
 		setup   setup
-		setting any
+		setting any // that the warning names, or nil if there is no warning
 	}{
-		"MinRetry":                        {setup{router: short}, minRetry},
-		"MaxRetry":                        {setup{router: accepted(0, 24*time.Hour)}, maxRetry},
-		"both limits":                     {setup{router: accepted(time.Second, time.Hour)}, minRetry + ", " + maxRetry},
-		"longer than the default":         {setup{router: accepted(time.Hour, time.Hour)}, nil},
-		"Pauses take precedence":          {setup{router: short, own: SubscriberConfig{Retry: minute}}, nil},
-		"no accepted messages":            {setup{router: short, own: SubscriberConfig{EnableAccepted: Off}}, nil},
-		"MinRetry without an inbox":       {setup{router: short, noInbox: true}, nil},
-		"topic and Pauses":                {setup{router: both}, deadLetter},
-		"topic and an inbox subscriber":   {setup{router: both, subscriber: fromInbox}, deadLetter},
-		"topic and a subscriber's Pauses": {setup{router: Config{DeadLetter: topic}, own: SubscriberConfig{Retry: minute}}, deadLetter},
-		"topic and MinRetry":              {setup{router: Config{DeadLetter: topic, Accepted: short.Accepted}}, nil},
-		"topic and empty Pauses":          {setup{router: both, own: SubscriberConfig{Retry: Retry{Pauses: []time.Duration{}}}}, nil},
-		"topic without an inbox":          {setup{router: both, subscriber: goChannel}, nil},
+		"MinRetry": {setup: setup{router: short}, setting: minRetry},
+		"MaxRetry": {setup: setup{router: accepted(0, 24*time.Hour)}, setting: maxRetry},
+		"both limits": {
+			setup:   setup{router: accepted(time.Second, time.Hour)},
+			setting: minRetry + ", " + maxRetry,
+		},
+		"longer than the default":       {setup: setup{router: accepted(time.Hour, time.Hour)}},
+		"Pauses take precedence":        {setup: setup{router: short, own: SubscriberConfig{Retry: minute}}},
+		"no accepted messages":          {setup: setup{router: short, own: SubscriberConfig{EnableAccepted: Off}}},
+		"MinRetry without an inbox":     {setup: setup{router: short, noInbox: true}},
+		"topic and Pauses":              {setup: setup{router: both}, setting: deadLetter},
+		"topic and an inbox subscriber": {setup: setup{router: both, subscriber: fromInbox}, setting: deadLetter},
+		"topic and a subscriber's Pauses": {
+			setup:   setup{router: Config{DeadLetter: topic}, own: SubscriberConfig{Retry: minute}},
+			setting: deadLetter,
+		},
+		"topic and MinRetry": {setup: setup{router: Config{DeadLetter: topic, Accepted: short.Accepted}}},
+		"topic and empty Pauses": {
+			setup: setup{router: both, own: SubscriberConfig{Retry: Retry{Pauses: []time.Duration{}}}},
+		},
+		"topic without an inbox": {setup: setup{router: both, subscriber: goChannel}},
 	} {
-		p, warnings := test.setup.resolve(t)
-		assert.Equal(t, test.setting, p.shortenedScheduleFields(test.setup.router)["setting"], name)
-		assert.Equal(t, test.setting != nil, strings.Contains(fmt.Sprint(warnings), logScheduleShortened.Event), name)
+		t.Run(name, func(t *testing.T) {
+			p, warnings := test.setup.resolve(t)
+
+			assert.Equal(t, test.setting, p.shortenedScheduleFields(test.setup.router)["setting"])
+			assert.Equal(t, test.setting != nil, strings.Contains(fmt.Sprint(warnings), logScheduleShortened.Event))
+		})
 	}
 
-	p, _ := setup{router: short}.resolve(t)
-	assert.Subset(t, p.logFields(), watermill.LogFields{"accepted_backoff": "[1s 2s 4s 8s]", "max_attempts": "7"})
+	t.Run("plan of a broker's handler", func(t *testing.T) {
+		p, _ := setup{router: short}.resolve(t)
+		assert.Subset(t, p.logFields(), watermill.LogFields{"accepted_backoff": "[1s 2s 4s 8s]", "max_attempts": "7"})
+	})
 
-	p, _ = setup{router: short, subscriber: fromInbox}.resolve(t)
-	assert.Subset(t, p.logFields(), watermill.LogFields{"backoff": "[1s 2s 4s 8s]", "max_attempts": "5"})
+	t.Run("plan of an inbox subscriber", func(t *testing.T) {
+		p, _ := setup{router: short, subscriber: fromInbox}.resolve(t)
+		assert.Subset(t, p.logFields(), watermill.LogFields{"backoff": "[1s 2s 4s 8s]", "max_attempts": "5"})
+	})
 
-	p, _ = setup{router: both}.resolve(t)
-	assert.Contains(t, p.logFields()["backoff_reason"], "only if a message does not reach the dead-letter topic")
+	t.Run("plan with a dead-letter topic", func(t *testing.T) {
+		p, _ := setup{router: both}.resolve(t)
+		assert.Contains(t, p.logFields()["backoff_reason"], "only if a message does not reach the dead-letter topic")
+	})
 }
 
 // A13, A22: the consumer, mode, inbox and concurrency of a plan.
@@ -230,17 +459,36 @@ func TestA13_A22_ResolveExecution(t *testing.T) {
 	for want, s := range map[string]setup{
 		"billing transactional inbox=true (the default for brokers) concurrency=unknown":   {},
 		"billing transactional inbox=false (GoChannel is not durable) concurrency=unknown": {subscriber: goChannel},
-		"billing transactional inbox=true (Config.EnableInbox) concurrency=unknown":        {subscriber: goChannel, router: Config{EnableInbox: On}},
-		"billing transactional inbox=false (Config.Inbox is nil) concurrency=1":            {subscriber: amqp, noInbox: true, own: SubscriberConfig{Batch: 10}},
-		"billing leased inbox=true (SubscriberConfig.EnableInbox) concurrency=16": {
-			subscriber: decorated(rabbit{inFlight: 16}), router: Config{EnableInbox: Off}, own: SubscriberConfig{Mode: Leased, EnableInbox: On},
+		"billing transactional inbox=true (Config.EnableInbox) concurrency=unknown": {
+			subscriber: goChannel,
+			router:     Config{EnableInbox: On},
 		},
-		"shop/billing shared inbox=true (the default for brokers) concurrency=40": {subscriber: Parallel(amqp, 40), router: Config{Service: "shop"}, own: SubscriberConfig{Batch: 10}},
-		"invoices batch inbox=true (the default for brokers) concurrency=unknown": {subscriber: decorated(goChannel), batch: &BatchConfig{}, own: SubscriberConfig{Consumer: "invoices"}},
+		"billing transactional inbox=false (Config.Inbox is nil) concurrency=1": {
+			subscriber: amqp,
+			noInbox:    true,
+			own:        SubscriberConfig{Batch: 10},
+		},
+		"billing leased inbox=true (SubscriberConfig.EnableInbox) concurrency=16": {
+			subscriber: decorated(rabbit{inFlight: 16}),
+			router:     Config{EnableInbox: Off},
+			own:        SubscriberConfig{Mode: Leased, EnableInbox: On},
+		},
+		"shop/billing shared inbox=true (the default for brokers) concurrency=40": {
+			subscriber: Parallel(amqp, 40),
+			router:     Config{Service: "shop"},
+			own:        SubscriberConfig{Batch: 10},
+		},
+		"invoices batch inbox=true (the default for brokers) concurrency=unknown": {
+			subscriber: decorated(goChannel),
+			batch:      &BatchConfig{},
+			own:        SubscriberConfig{Consumer: "invoices"},
+		},
 	} {
 		p, _ := s.resolve(t)
 		f := p.logFields()
-		assert.Equal(t, want, fmt.Sprintf("%s %s inbox=%t (%s) concurrency=%s", f["consumer"], f["mode"], f["inbox"], f["inbox_reason"], f["concurrency"]))
+		got := fmt.Sprintf("%s %s inbox=%t (%s) concurrency=%s",
+			f["consumer"], f["mode"], f["inbox"], f["inbox_reason"], f["concurrency"])
+		assert.Equal(t, want, got)
 	}
 }
 
@@ -250,8 +498,12 @@ func TestB6_ResolveHoldLimit(t *testing.T) {
 	for want, setups := range map[time.Duration][]setup{
 		15 * time.Minute: {{subscriber: kafka}, {subscriber: decorated(amqp)}, {subscriber: rabbit{inFlight: 1}}},
 		10 * time.Second: {{subscriber: sqs}},
-		5 * time.Second:  {{subscriber: sqlPubSub}, {subscriber: decorated(sqlPubSub)}, {own: SubscriberConfig{Joiner: joiner}}},
-		0:                {{}, {subscriber: decorated(sqs)}, {own: SubscriberConfig{Ordered: On}}},
+		5 * time.Second: {
+			{subscriber: sqlPubSub},
+			{subscriber: decorated(sqlPubSub)},
+			{own: SubscriberConfig{Joiner: joiner}},
+		},
+		0: {{}, {subscriber: decorated(sqs)}, {own: SubscriberConfig{Ordered: On}}},
 	} {
 		for _, s := range setups {
 			p, _ := s.resolve(t)
@@ -262,16 +514,19 @@ func TestB6_ResolveHoldLimit(t *testing.T) {
 
 // A22: a pipeline has only the stages that its plan needs, and those that enclose the application's code.
 func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
-	count := func(s setup) []int {
+	type stageCounts struct{ outer, inner int }
+	count := func(s setup) stageCounts {
 		h := &handler{router: &Router{cfg: Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}}}
 		h.plan, _ = s.resolve(t)
 		stages, err := h.buildStages()
 		require.NoError(t, err)
-		return []int{len(stages.Outer()), len(stages.Inner())}
+		return stageCounts{outer: len(stages.Outer()), inner: len(stages.Inner())}
 	}
 
-	assert.Equal(t, []int{10, 7}, count(setup{}), "inner: SkipStored, Seen, UnitOfWork, Inbox, RefuseOutput")
-	assert.Equal(t, []int{9, 3}, count(setup{noInbox: true}), "no SubscriberTx; inner: UnitOfWork")
-	assert.Equal(t, []int{10, 6}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: SkipStored, Seen, Leased, RefuseOutput")
-	assert.Equal(t, []int{10, 3}, count(setup{batch: &BatchConfig{}}))
+	assert.Equal(t, stageCounts{outer: 10, inner: 7}, count(setup{}),
+		"inner: SkipStored, Seen, UnitOfWork, Inbox, RefuseOutput")
+	assert.Equal(t, stageCounts{outer: 9, inner: 3}, count(setup{noInbox: true}), "no SubscriberTx; inner: UnitOfWork")
+	assert.Equal(t, stageCounts{outer: 10, inner: 6}, count(setup{own: SubscriberConfig{Mode: Leased}}),
+		"inner: SkipStored, Seen, Leased, RefuseOutput")
+	assert.Equal(t, stageCounts{outer: 10, inner: 3}, count(setup{batch: &BatchConfig{}}))
 }

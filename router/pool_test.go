@@ -21,30 +21,42 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// pooledBench is a router on a real pool, with a memory inbox and a separate unit of work.
-func pooledBench(t *testing.T, db *sql.DB, spare int) *bench {
-	return newBench(t, func(cfg *router.Config) {
-		store := inboxstore.NewMemory(uow.New(uow.SQL(db), dialect.SQLite))
-		*cfg = router.Config{Inbox: store, SpareConnections: spare, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
-	})
+// newPooledBench returns a router on a real pool of the given size, with a memory inbox. One counted failure makes a
+// message dead.
+func newPooledBench(t *testing.T, connections int) *bench {
+	return newBench(t, onPool(openPool(t, connections)))
 }
 
-func openPool(t *testing.T, size int) *sql.DB {
+// onPool replaces a configuration with that of newPooledBench, which has a separate unit of work on db.
+func onPool(db *sql.DB) func(*router.Config) {
+	return func(cfg *router.Config) {
+		store := inboxstore.NewMemory(uow.New(uow.SQL(db), dialect.SQLite))
+		*cfg = router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
+	}
+}
+
+func openPool(t *testing.T, connections int) *sql.DB {
 	db, err := sql.Open("sqlite", ":memory:")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	db.SetMaxOpenConns(size)
+	db.SetMaxOpenConns(connections)
 	return db
 }
 
 func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
-	for spare, want := range map[int]int{0: 9, 4: 6, 50: 1, -1: 10} {
-		t.Run(fmt.Sprint("SpareConnections ", spare), func(t *testing.T) {
+	for _, c := range []struct{ spare, wantRunning int }{
+		{spare: 0, wantRunning: 9},
+		{spare: 4, wantRunning: 6},
+		{spare: 50, wantRunning: 1},
+		{spare: -1, wantRunning: 10},
+	} {
+		t.Run(fmt.Sprint("SpareConnections ", c.spare), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db := openPool(t, 10)
 				finish := make(chan struct{})
 				var ran atomic.Int64
-				benches := []*bench{pooledBench(t, db, spare), pooledBench(t, db, spare)}
+				spare := func(cfg *router.Config) { cfg.SpareConnections = c.spare }
+				benches := []*bench{newBench(t, onPool(db), spare), newBench(t, onPool(db), spare)}
 				for _, b := range benches {
 					b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error {
 						ran.Add(1)
@@ -62,7 +74,8 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 				atOnce := ran.Load()
 				close(finish)
 				synctest.Wait()
-				require.EqualValues(t, want, atOnce)
+
+				require.EqualValues(t, c.wantRunning, atOnce)
 				require.EqualValues(t, 20, ran.Load())
 			})
 		})
@@ -71,7 +84,7 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 
 // Some transports cannot redeliver a message after a restart, so a graceful shutdown handles it first.
 func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
-	b := pooledBench(t, openPool(t, 2), 0)
+	b := newPooledBench(t, 2)
 	arrived := make(chan string, 3)
 	started := make(chan string, 3)
 	finish := make(chan struct{})
@@ -91,6 +104,7 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 
 	b.AddConsumerHandler("remote", "remote", b.subscriber(), handler)
 	b.AddConsumerHandler("local", "local", router.Configure(b.broker, router.SubscriberConfig{}), handler)
+
 	ctx, shutDown := context.WithCancel(t.Context())
 	defer shutDown()
 
@@ -101,7 +115,6 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 
 	b.publish(t, "remote", "second")
 	b.publish(t, "local", "third")
-
 	for range 3 {
 		testutil.Receive(t, "a message in the middleware", arrived)
 	}
@@ -109,7 +122,10 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	shutDown()
 	close(finish)
 	require.NoError(t, running.Wait())
-	require.ElementsMatch(t, []string{"second", "third"}, []string{testutil.Receive(t, "the handler's start", started), testutil.Receive(t, "the handler's start", started)})
+	require.ElementsMatch(t, []string{"second", "third"}, []string{
+		testutil.Receive(t, "the handler's start", started),
+		testutil.Receive(t, "the handler's start", started),
+	})
 
 	failing, err := b.cfg.Inbox.(*inboxstore.Memory).Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -129,12 +145,20 @@ func takingTime(takes time.Duration, done *atomic.Int64) message.NoPublishHandle
 	}
 }
 
-// timedBench has a Timeout middleware of 10 s, and a handler that takes the given time.
-func timedBench(t *testing.T, size int, takes time.Duration, cfg router.SubscriberConfig) (b *bench, store *inboxstore.Memory, done *atomic.Int64) {
-	b = pooledBench(t, openPool(t, size), 0)
+// timedHandler describes the handler of startTimed.
+type timedHandler struct {
+	connections int // of the pool
+	takes       time.Duration
+	cfg         router.SubscriberConfig
+}
+
+// startTimed starts a router with the handler and a Timeout middleware of 10 s. done counts the commits.
+func startTimed(t *testing.T, h timedHandler) (b *bench, store *inboxstore.Memory, done *atomic.Int64) {
+	b = newPooledBench(t, h.connections)
 	done = &atomic.Int64{}
 	b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
-	b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), takingTime(takes, done))
+	b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), h.cfg), takingTime(h.takes, done))
+
 	testutil.Run(t, b)
 	return b, b.cfg.Inbox.(*inboxstore.Memory), done
 }
@@ -151,12 +175,15 @@ func TestA24_WaitThatUsesUpATimeoutSpendsNoAttempt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, _, done := timedBench(t, 4, c.takes, router.SubscriberConfig{Batch: c.batch})
+				cfg := router.SubscriberConfig{Batch: c.batch}
+				b, _, done := startTimed(t, timedHandler{connections: 4, takes: c.takes, cfg: cfg})
+
 				for i := range 100 {
 					b.publish(t, "orders", fmt.Sprint("m", i))
 					time.Sleep(47 * time.Millisecond)
 				}
 				time.Sleep(5 * time.Minute)
+
 				require.EqualValues(t, 100, done.Load(), "one counted failure makes a message dead")
 				require.Equal(t, c.timeouts, b.log.Has("error"))
 			})
@@ -166,11 +193,14 @@ func TestA24_WaitThatUsesUpATimeoutSpendsNoAttempt(t *testing.T) {
 
 func TestA24_HandlersThatAlwaysTimeOutBecomeDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, store, _ := timedBench(t, 1, time.Hour, router.SubscriberConfig{Retry: router.Retry{Tries: 3}})
+		cfg := router.SubscriberConfig{Retry: router.Retry{Tries: 3}}
+		b, store, _ := startTimed(t, timedHandler{connections: 1, takes: time.Hour, cfg: cfg})
+
 		for i := range 3 {
 			b.publish(t, "orders", fmt.Sprint("m", i))
 		}
 		time.Sleep(10 * time.Minute)
+
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Len(t, dead, 3)
@@ -209,6 +239,7 @@ func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMid
 
 		testutil.Run(t, b)
 		time.Sleep(20 * time.Minute)
+
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Empty(t, dead)
@@ -219,11 +250,14 @@ func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMid
 // On a pool of one, background work waits for any slow handler.
 func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := pooledBench(t, openPool(t, 1), 0)
+		b := newPooledBench(t, 1)
 		finish := make(chan struct{})
 		defer close(finish)
 
-		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error { <-finish; return nil })
+		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error {
+			<-finish
+			return nil
+		})
 		testutil.Run(t, b)
 		b.publish(t, "orders", "slow")
 

@@ -34,11 +34,14 @@ func (b *bench) queueReports(t *testing.T, prefix string, n int) {
 
 func TestB14_HookDoesNotWaitBehindABacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := pooledBench(t, openPool(t, 2), 0)
+		b := newPooledBench(t, 2)
 		var reports, runs, hooks atomic.Int64
 		b.addBacklog(&reports)
 
-		cfg := router.SubscriberConfig{OnDead: func(context.Context, inbox.Dead) error { hooks.Add(1); return nil }}
+		cfg := router.SubscriberConfig{OnDead: func(context.Context, inbox.Dead) error {
+			hooks.Add(1)
+			return nil
+		}}
 		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), func(*message.Message) error {
 			runs.Add(1)
 			time.Sleep(time.Second)
@@ -58,7 +61,7 @@ func TestB14_HookDoesNotWaitBehindABacklog(t *testing.T) {
 
 func TestA24_OneSlowRunDoesNotPostponeLaterMessagesIndefinitely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := pooledBench(t, openPool(t, 2), 0)
+		b := newPooledBench(t, 2)
 		var reports, done atomic.Int64
 		b.addBacklog(&reports)
 
@@ -89,26 +92,29 @@ func TestA24_OneSlowRunDoesNotPostponeLaterMessagesIndefinitely(t *testing.T) {
 
 // addTimedBatch adds a batch handler that takes the given time, and counts its committed messages.
 func (b *bench) addTimedBatch(cfg router.BatchConfig, takes time.Duration, done *atomic.Int64) {
-	b.AddBatchHandler("billing", "orders", b.subscriber(), cfg, func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
-		select {
-		case <-time.After(takes):
-			return nil, uow.AfterCommit(ctx, func() { done.Add(int64(len(all))) })
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	})
+	b.AddBatchHandler("billing", "orders", b.subscriber(), cfg,
+		func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
+			select {
+			case <-time.After(takes):
+				return nil, uow.AfterCommit(ctx, func() { done.Add(int64(len(all))) })
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		})
 }
 
 func TestA24_WaitOfABatchSpendsNoAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := pooledBench(t, openPool(t, 2), 0)
+		b := newPooledBench(t, 2)
 		var reports, done atomic.Int64
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9500*time.Millisecond, &reports))
 		b.addTimedBatch(router.BatchConfig{}, time.Second, &done)
+
 		testutil.Run(t, b)
 		b.publish(t, "orders", "first")
 		time.Sleep(time.Minute)
+
 		b.queueReports(t, "r", 1)
 
 		for i := range 20 {
@@ -123,12 +129,12 @@ func TestA24_WaitOfABatchSpendsNoAttempt(t *testing.T) {
 
 func TestA24_CollectingABatchDoesNotMakeAMessageLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := pooledBench(t, openPool(t, 2), 0)
+		b := newPooledBench(t, 2)
 		var done atomic.Int64
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.addTimedBatch(router.BatchConfig{Wait: 6 * time.Second}, 3*time.Second, &done)
-		testutil.Run(t, b)
 
+		testutil.Run(t, b)
 		for i := range 2 {
 			b.publish(t, "orders", fmt.Sprint("m", i))
 			time.Sleep(time.Minute)
@@ -140,13 +146,14 @@ func TestA24_CollectingABatchDoesNotMakeAMessageLate(t *testing.T) {
 
 func TestA24_WaitOfASharedTransactionSpendsNoAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := pooledBench(t, openPool(t, 2), 0)
+		b := newPooledBench(t, 2)
 		var reports, done atomic.Int64
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9350*time.Millisecond, &reports))
-		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 20}), takingTime(200*time.Millisecond, &done))
-		testutil.Run(t, b)
+		subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 20})
+		b.AddConsumerHandler("billing", "orders", subscriber, takingTime(200*time.Millisecond, &done))
 
+		testutil.Run(t, b)
 		for i := range 5 { // the last two share a transaction, which waits for the report
 			b.publish(t, "orders", fmt.Sprint("m", i))
 			time.Sleep(20 * time.Millisecond)

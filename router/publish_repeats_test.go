@@ -37,15 +37,15 @@ func TestE12_DirectPublishErrorsAreSummarized(t *testing.T) {
 
 		publisher := new(recoveringPublisher)
 		publisher.failures.Store(messages)
-		b.AddHandler("h", "in", b.subscriber(), "out", publisher, func(msg *message.Message) ([]*message.Message, error) {
-			return []*message.Message{message.NewMessage("output-"+msg.UUID, nil)}, nil
-		})
-		testutil.Run(t, b)
+		b.AddHandler("h", "in", b.subscriber(), "out", publisher,
+			func(msg *message.Message) ([]*message.Message, error) {
+				return []*message.Message{message.NewMessage("output-"+msg.UUID, nil)}, nil
+			})
 
+		testutil.Run(t, b)
 		for i := range messages {
 			b.publish(t, "in", strconv.Itoa(i))
 		}
-
 		time.Sleep(time.Minute)
 
 		require.Equal(t, 11, b.log.Count("error", errPlanned.Error()), b.log.String())

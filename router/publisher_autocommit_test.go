@@ -20,7 +20,8 @@ func TestAutoCommitDoesNotCommitTheMessagesOfAFailedHandler(t *testing.T) {
 		b := newBench(t)
 		publisher := b.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), cfg), func(msg *message.Message) error {
-			assert.ErrorIs(t, publisher.Publish("out", message.NewMessageWithContext(context.Background(), "lost context", nil)), uow.ErrNoTransaction)
+			lost := message.NewMessageWithContext(context.Background(), "lost context", nil)
+			assert.ErrorIs(t, publisher.Publish("out", lost), uow.ErrNoTransaction)
 			assert.NoError(t, publisher.Publish("out", message.NewMessageWithContext(msg.Context(), msg.UUID, nil)))
 			if msg.UUID == "fails" {
 				return errPlanned

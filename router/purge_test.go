@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
+// purgedInbox counts its purges.
 type purgedInbox struct {
 	*inboxstore.Memory
 	purges atomic.Int64
@@ -25,6 +26,7 @@ func (p *purgedInbox) Purge(context.Context, inboxstore.Retention, int) (int64, 
 	return 0, nil
 }
 
+// purgedOutbox counts its purges.
 type purgedOutbox struct {
 	*outboxstore.Memory
 	purges atomic.Int64
@@ -59,9 +61,9 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 				c.Retention.Every = time.Millisecond
 			})
 
-			b.AddConsumerHandler("billing", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: subscriber}), nothing)
+			b.AddConsumerHandler("billing", "in",
+				router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: subscriber}), doNothing)
 			testutil.Run(t, b)
-
 			if subscriber == router.On {
 				testutil.Eventually(t, "a purge of the inbox", func() bool { return inbox.purges.Load() > 0 })
 			}
@@ -69,6 +71,7 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 			// The outbox is purged at the same interval.
 			target := outbox.purges.Load() + 2
 			outbox.awaitPurges(t, target)
+
 			require.Equal(t, subscriber == router.On, inbox.purges.Load() > 0)
 		})
 	}

@@ -17,6 +17,7 @@ func TestC6_RejectionLinesNameTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, func(c *router.Config) { c.Publisher = fake.Failing(outboxstore.Rejected(errPlanned)) })
 		b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
+
 		stop := testutil.Run(t, b)
 		b.publish(t, "in", "1")
 		time.Sleep(3 * time.Minute)

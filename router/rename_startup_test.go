@@ -18,13 +18,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// unnamedOnce is a store that fails to record the first name.
-type unnamedOnce struct {
+// flakyNamingStore is a store that fails to record the first name.
+type flakyNamingStore struct {
 	*inboxstore.Store
 	failed *atomic.Bool
 }
 
-func (s unnamedOnce) NameConsumer(ctx context.Context, consumer, former string) (bool, error) {
+func (s flakyNamingStore) NameConsumer(ctx context.Context, consumer, former string) (bool, error) {
 	if !s.failed.Swap(true) {
 		return false, errors.New("connection reset")
 	}
@@ -36,7 +36,11 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 
 	work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
 	var runs atomic.Int64
-	handle := func(*message.Message) error { runs.Add(1); return nil }
+	handle := func(*message.Message) error {
+		runs.Add(1)
+		return nil
+	}
+
 	release := func(service string, store router.Inbox) *bench {
 		return newBench(t, func(c *router.Config) { *c = router.Config{Inbox: store, Service: service} })
 	}
@@ -46,7 +50,7 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 	in := make(chan *message.Message)
 	var subscriptions atomic.Int64
 	for _, name := range []string{"billing", "shipping"} {
-		failing.AddConsumerHandler(name, name, fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+		subscriber := fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
 			if subscriptions.Add(1) == 1 {
 				return fake.Subscriber(in).Subscribe(ctx, topic)
 			}
@@ -60,7 +64,8 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 			}
 
 			return nil, errors.New("access refused")
-		}), handle)
+		})
+		failing.AddConsumerHandler(name, name, subscriber, handle)
 	}
 
 	require.ErrorContains(t, failing.Run(t.Context()), "access refused")
@@ -79,14 +84,16 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 
 		stop := testutil.Run(t, b)
 		for _, msg := range messages {
-			testutil.Receive(t, "the ack", msg.Acked())
+			testutil.Receive(t, "the message's ack", msg.Acked())
 		}
 
 		stop()
 		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
 	}
 
+	// The previous release handles both messages. The next one, whose first rename fails, skips them.
 	deliver("", inboxstore.New(work))
-	deliver("shop", unnamedOnce{inboxstore.New(work), &atomic.Bool{}})
+	deliver("shop", flakyNamingStore{Store: inboxstore.New(work), failed: &atomic.Bool{}})
+
 	require.EqualValues(t, 2, runs.Load())
 }

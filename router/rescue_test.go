@@ -33,7 +33,8 @@ func (*rescuingSubscriber) Close() error { return nil }
 // Each restart counts toward the delivery limit, so restarts that interrupt the rescue lose messages.
 func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 	for name, c := range map[string]struct {
-		byClose, finishes bool
+		byClose  bool // instead of canceling the context
+		finishes bool // the rescue ends before the close timeout
 	}{
 		"cancel":  {finishes: true},
 		"close":   {byClose: true, finishes: true},
@@ -65,9 +66,10 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 				require.NoError(t, s.ctx.Err(), "the subscription has ended")
 
 				for _, id := range []string{"a", "b"} {
-					msg := message.NewMessageWithContext(delivery.WithBrokerInfo(s.ctx, delivery.BrokerInfo{NearDeliveryLimit: true}), id, nil)
+					ctx := delivery.WithBrokerInfo(s.ctx, delivery.BrokerInfo{NearDeliveryLimit: true})
+					msg := message.NewMessageWithContext(ctx, id, nil)
 					s.out <- msg
-					testutil.Receive(t, "the ack", msg.Acked())
+					testutil.Receive(t, "the message's ack", msg.Acked())
 				}
 
 				if c.finishes {

@@ -18,7 +18,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -27,6 +26,7 @@ import (
 // delivery is counted. A subscriber can override the router's policy.
 func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 	short := []time.Duration{time.Millisecond, time.Millisecond}
+	hour := []time.Duration{time.Hour}
 	for _, test := range []struct {
 		name     string
 		err      error
@@ -34,14 +34,47 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 		own      router.Retry
 		attempts int
 	}{
-		{"pauses are used up", errPlanned, router.Retry{Pauses: short}, router.Retry{}, 3},
-		{"the last pause repeats", errPlanned, router.Retry{Pauses: short, MaxAttempts: 5}, router.Retry{}, 5},
-		{"no pauses", errPlanned, router.Retry{MaxAttempts: 4}, router.Retry{}, 4},
-		{"a policy of its own", errPlanned, router.Retry{Pauses: []time.Duration{time.Hour}}, router.Retry{Pauses: short[:1]}, 2},
-		{"fewer attempts of its own", errPlanned, router.Retry{Pauses: []time.Duration{time.Hour}}, router.Retry{MaxAttempts: 2}, 2},
-		{"permanent", fmt.Errorf("charge: %w", middleware.Permanent(errPlanned)), router.Retry{Pauses: []time.Duration{time.Hour}}, router.Retry{}, 1},
-		{"permanent by backoff", fmt.Errorf("charge: %w", backoff.Permanent(errPlanned)), router.Retry{Tries: 3, Pauses: []time.Duration{time.Hour}}, router.Retry{}, 1},
-		{"permanent by its own policy", errPlanned, router.Retry{Pauses: []time.Duration{time.Hour}}, router.Retry{Permanent: func(error) bool { return true }}, 1},
+		{name: "pauses are used up", err: errPlanned, router: router.Retry{Pauses: short}, attempts: 3},
+		{
+			name:     "the last pause repeats",
+			err:      errPlanned,
+			router:   router.Retry{Pauses: short, MaxAttempts: 5},
+			attempts: 5,
+		},
+		{name: "no pauses", err: errPlanned, router: router.Retry{MaxAttempts: 4}, attempts: 4},
+		{
+			name:     "a policy of its own",
+			err:      errPlanned,
+			router:   router.Retry{Pauses: hour},
+			own:      router.Retry{Pauses: short[:1]},
+			attempts: 2,
+		},
+		{
+			name:     "fewer attempts of its own",
+			err:      errPlanned,
+			router:   router.Retry{Pauses: hour},
+			own:      router.Retry{MaxAttempts: 2},
+			attempts: 2,
+		},
+		{
+			name:     "permanent",
+			err:      fmt.Errorf("charge: %w", middleware.Permanent(errPlanned)),
+			router:   router.Retry{Pauses: hour},
+			attempts: 1,
+		},
+		{
+			name:     "permanent by backoff",
+			err:      fmt.Errorf("charge: %w", backoff.Permanent(errPlanned)),
+			router:   router.Retry{Tries: 3, Pauses: hour},
+			attempts: 1,
+		},
+		{
+			name:     "permanent by its own policy",
+			err:      errPlanned,
+			router:   router.Retry{Pauses: hour},
+			own:      router.Retry{Permanent: func(error) bool { return true }},
+			attempts: 1,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			b := newBench(t, func(c *router.Config) {
@@ -50,10 +83,10 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 			})
 
 			in := make(chan *message.Message)
-			b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: test.own}),
-				func(*message.Message) error { return test.err })
-			stop := testutil.Run(t, b)
+			subscriber := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: test.own})
+			b.AddConsumerHandler("h", "in", subscriber, func(*message.Message) error { return test.err })
 
+			stop := testutil.Run(t, b)
 			for acked := false; !acked; {
 				msg := message.NewMessage("m", nil)
 				in <- msg
@@ -76,18 +109,19 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 
 // B6: a RetryAfter error overrides the configured retry delay.
 func TestB6_RetryAfter(t *testing.T) {
-	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Retry.Tries = 3 })
+	b := newBench(t, withPauses(time.Hour), func(c *router.Config) { c.Retry.Tries = 3 })
 	in := make(chan *message.Message)
-	runs := newRuns("m", map[string]int{"m": 1})
-	runs.err = errors.Join(errPlanned, backoff.RetryAfter(1))
-	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), runs.handle)
+	retryAfter := errors.Join(errPlanned, backoff.RetryAfter(1))
+	runs := newRunRecorder(runPlan{fails: map[string]int{"m": 1}, err: retryAfter, last: "m"})
+	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), steppingAside), runs.handle)
+
 	stop := testutil.Run(t, b)
 	msg := message.NewMessage("m", nil)
 	began := time.Now()
 	in <- msg
-	testutil.Receive(t, "the ack", msg.Acked())
-
+	testutil.Receive(t, "the message's ack", msg.Acked())
 	testutil.Receive(t, "the last message's success", runs.done)
+
 	assert.GreaterOrEqual(t, time.Since(began), time.Second)
 
 	stop()
@@ -97,14 +131,11 @@ func TestB6_RetryAfter(t *testing.T) {
 // B6: if the inbox cannot redeliver the message, the RetryAfter delay is spent in process. A very long delay does
 // not lose the message.
 func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
-	for name, c := range map[string]struct {
-		change func(*bench) message.Subscriber
-		err    error
-	}{
-		"accepted messages off": {func(b *bench) message.Subscriber {
+	for name, subscriber := range map[string]func(*bench) message.Subscriber{
+		"accepted messages off": func(b *bench) message.Subscriber {
 			return router.Configure(b.subscriber(), router.SubscriberConfig{EnableAccepted: router.Off})
-		}, &backoff.RetryAfterError{Duration: 50 * time.Millisecond}},
-		"dead-letter topic": {func(b *bench) message.Subscriber { return b.subscriber() }, &backoff.RetryAfterError{Duration: 50 * time.Millisecond}},
+		},
+		"dead-letter topic": (*bench).subscriber,
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, func(cfg *router.Config) {
@@ -114,22 +145,25 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 				}
 			})
 
-			runs := newRuns("m", map[string]int{"m": 2})
-			runs.err = c.err
-			b.AddConsumerHandler("h", "in", c.change(b), runs.handle)
+			retryAfter := &backoff.RetryAfterError{Duration: 50 * time.Millisecond}
+			runs := newRunRecorder(runPlan{fails: map[string]int{"m": 2}, err: retryAfter, last: "m"})
+			b.AddConsumerHandler("h", "in", subscriber(b), runs.handle)
+
 			stop := testutil.Run(t, b)
 			b.publish(t, "in", "m")
 			testutil.Receive(t, "the last message's success", runs.done)
 			stop()
+
 			assert.True(t, b.handled(t, "h", "m"))
 		})
 	}
 
 	t.Run("292 years", func(t *testing.T) {
 		b := newBench(t, func(cfg *router.Config) { cfg.Retention.Processed = -1 })
-		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(*message.Message) error {
+		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), steppingAside), func(*message.Message) error {
 			return &backoff.RetryAfterError{Duration: math.MaxInt64}
 		})
+
 		stop := testutil.Run(t, b)
 		b.publish(t, "in", "m")
 
@@ -144,12 +178,11 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
 		c.Accepted = inboxstore.SubscriberConfig{MinRetry: time.Millisecond, MaxRetry: time.Millisecond}
 	})
-	b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}),
-		func(*message.Message) error { return errPlanned })
+	b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), steppingAside), alwaysFail)
+
 	stop := testutil.Run(t, b)
 	b.publish(t, "in", "delivered")
-	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("accepted", nil)}})
-	require.NoError(t, err)
+	b.acceptMessage(t, "h", "orders", message.NewMessage("accepted", nil))
 
 	var dead []inboxstore.DeadRow
 	testutil.Eventually(t, "a dead message and the second attempt of the broker's message", func() bool {
@@ -159,30 +192,47 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 
 	assert.False(t, b.log.Has("debug", "tried again later", "message_uuid=delivered", "next_try_in=0s"), b.log)
 	assert.True(t, b.log.Has("debug", "tried again later", "message_uuid=accepted", "next_try_in=0s"), b.log)
+
 	stop()
 	require.Len(t, dead, 1)
-	assert.Equal(t, "accepted of orders after 5", fmt.Sprint(dead[0].Envelope.Message.UUID, " of ", dead[0].Envelope.Topic, " after ", dead[0].Attempts))
+	assert.Equal(t, "accepted", dead[0].Envelope.Message.UUID)
+	assert.Equal(t, "orders", dead[0].Envelope.Topic)
+	assert.Equal(t, 5, dead[0].Attempts)
 }
 
 // A14: startup validates the retry settings, and each error names its field.
 func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
-	b := prepareBench(pauses(time.Second, -time.Second, 100*time.Hour), func(c *router.Config) { c.Retry.Aside = 7 })
-	_, err := router.New(b.cfg, nil)
-	for _, text := range []string{"Retry.Pauses[1] must be positive, got -1s", "Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)", "Retry.Aside must be router.Auto, router.On or router.Off, got 7"} {
-		require.ErrorContains(t, err, text)
-	}
+	t.Run("invalid values", func(t *testing.T) {
+		b := prepareBench(withPauses(time.Second, -time.Second, 100*time.Hour), func(c *router.Config) {
+			c.Retry.Aside = 7
+		})
 
-	b = prepareBench(pauses(2*time.Hour), func(c *router.Config) {
-		c.Retention.Processed = -1
-		c.Retention.Dead = time.Hour
+		_, err := router.New(b.cfg, nil)
+
+		require.ErrorContains(t, err, "Retry.Pauses[1] must be positive, got -1s")
+		require.ErrorContains(t, err,
+			"Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)")
+		require.ErrorContains(t, err, "Retry.Aside must be router.Auto, router.On or router.Off, got 7")
 	})
 
-	_, err = router.New(b.cfg, nil)
-	require.ErrorContains(t, err, "Retry.Pauses[0] (2h0m0s) must be less than half of Retention.Dead (1h0m0s)")
+	t.Run("delay beyond the retention of dead messages", func(t *testing.T) {
+		b := prepareBench(withPauses(2*time.Hour), func(c *router.Config) {
+			c.Retention.Processed = -1
+			c.Retention.Dead = time.Hour
+		})
 
-	own := newBench(t)
-	own.AddConsumerHandler("h", "in", router.Configure(own.subscriber(), router.SubscriberConfig{Retry: router.Retry{Tries: -1}}), nothing)
-	require.ErrorContains(t, own.Run(t.Context()), "SubscriberConfig.Retry.Tries must not be negative, got -1")
+		_, err := router.New(b.cfg, nil)
+
+		require.ErrorContains(t, err, "Retry.Pauses[0] (2h0m0s) must be less than half of Retention.Dead (1h0m0s)")
+	})
+
+	t.Run("setting of a subscriber", func(t *testing.T) {
+		b := newBench(t)
+		cfg := router.SubscriberConfig{Retry: router.Retry{Tries: -1}}
+		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), cfg), doNothing)
+
+		require.ErrorContains(t, b.Run(t.Context()), "SubscriberConfig.Retry.Tries must not be negative, got -1")
+	})
 }
 
 // A14: startup rejects a setting that would have no effect, so that the mistake is found before a message fails.
@@ -201,38 +251,48 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 			c.Retry.MaxAttempts = 2
 			c.Retry.Pauses = []time.Duration{1, 1, 1}
 		}},
-		"SubscriberConfig.OrderingKey requires an inbox":                                            {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
-		"SubscriberConfig.OrderingKey is set, but EnableAccepted":                                   {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
-		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":                                   {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},
-		"SubscriberConfig.Ordered and Retry.Aside are both on":                                      {own: router.SubscriberConfig{Ordered: router.On, Retry: router.Retry{Aside: router.On}}},
-		"SubscriberConfig.Ordered of handler h must be router.Auto, router.On or router.Off, got 7": {own: router.SubscriberConfig{Ordered: 7}},
-		"SubscriberConfig.OrderingKey requires a backoff schedule":                                  {own: router.SubscriberConfig{OrderingKey: key, Retry: router.Retry{MaxAttempts: 2}}},
+		"SubscriberConfig.OrderingKey requires an inbox": {
+			router: func(c *router.Config) { c.EnableInbox = router.Off },
+			own:    router.SubscriberConfig{OrderingKey: key},
+		},
+		"SubscriberConfig.OrderingKey is set, but EnableAccepted": {
+			own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off},
+		},
+		"SubscriberConfig.Retry.Aside is set, but EnableAccepted": {
+			own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off},
+		},
+		"SubscriberConfig.Ordered and Retry.Aside are both on": {
+			own: router.SubscriberConfig{Ordered: router.On, Retry: router.Retry{Aside: router.On}},
+		},
+		"SubscriberConfig.Ordered of handler h must be router.Auto, router.On or router.Off, got 7": {
+			own: router.SubscriberConfig{Ordered: 7},
+		},
+		"SubscriberConfig.OrderingKey requires a backoff schedule": {
+			own: router.SubscriberConfig{OrderingKey: key, Retry: router.Retry{MaxAttempts: 2}},
+		},
 	} {
-		b := prepareBench(func(c *router.Config) {
-			c.Retry.Tries = 1
-			if c.Inbox != nil && c.Outbox != nil {
-				c.Outbox = nil
-				c.Publisher = nil
+		t.Run(text, func(t *testing.T) {
+			b := prepareBench(withoutOutbox)
+			if c.router != nil {
+				c.router(&b.cfg)
 			}
+
+			// New rejects the router's settings, and Run those of a subscriber.
+			r, err := router.New(b.cfg, nil)
+			if err == nil {
+				r.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), c.own), doNothing)
+				err = r.Run(t.Context())
+				require.NoError(t, r.Close())
+			}
+
+			require.ErrorContains(t, err, text)
+			require.NoError(t, b.broker.Close())
 		})
-
-		if c.router != nil {
-			c.router(&b.cfg)
-		}
-
-		r, err := router.New(b.cfg, nil)
-		if err == nil {
-			r.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), c.own), nothing)
-			err = r.Run(t.Context())
-			require.NoError(t, r.Close())
-		}
-
-		require.ErrorContains(t, err, text)
-		require.NoError(t, b.broker.Close())
 	}
 }
 
-// B6: by default, a message that always fails is dead after about two and a half hours. It does not delay other messages.
+// B6: by default, a message that always fails is dead after about two and a half hours. It does not delay other
+// messages.
 func TestB6_DefaultPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -244,7 +304,8 @@ func TestB6_DefaultPauses(t *testing.T) {
 		poison := 0
 		others := 0
 		var mu sync.Mutex
-		r.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(msg *message.Message) error {
+		subscriber := router.Configure(fake.Subscriber(in), steppingAside)
+		r.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if msg.UUID == "poison" {
@@ -268,7 +329,7 @@ func TestB6_DefaultPauses(t *testing.T) {
 			<-msg.Acked()
 		}
 
-		assert.Less(t, time.Since(began), 2*time.Second, "nobody waits, by the test's own clock, but the tries within the process")
+		assert.Less(t, time.Since(began), 2*time.Second, "only the immediate retries take time on the fake clock")
 
 		var rows []inboxstore.DeadRow
 		testutil.Eventually(t, "a dead message", func() bool {

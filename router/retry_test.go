@@ -10,7 +10,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -20,28 +19,39 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// runs records the messages that a handler receives, and fails the first deliveries of some of them.
-type runs struct {
+// runPlan says which deliveries fail.
+type runPlan struct {
+	fails map[string]int // the number of failures, by message ID
+	after []string       // the messages in fails keep failing until these have run
+	err   error          // of a failure; errPlanned by default
+	last  string         // the message whose success closes done
+}
+
+// runRecorder records the messages that a handler receives, and fails them according to its plan.
+type runRecorder struct {
+	runPlan
+	done chan struct{}
+
 	mu    sync.Mutex
 	order []string
-	fails map[string]int
-	after []string // the messages in fails keep failing until these have run
-	err   error
-	done  chan struct{} // closed when the message named by last is handled
-	last  string
 }
 
-func newRuns(last string, fails map[string]int) *runs {
-	return &runs{fails: fails, err: errPlanned, done: make(chan struct{}), last: last}
+func newRunRecorder(plan runPlan) *runRecorder {
+	if plan.err == nil {
+		plan.err = errPlanned
+	}
+	return &runRecorder{runPlan: plan, done: make(chan struct{})}
 }
 
-func (r *runs) handle(msg *message.Message) error {
+func (r *runRecorder) handle(msg *message.Message) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.order = append(r.order, msg.UUID)
+
 	left, fails := r.fails[msg.UUID]
-	if left > 0 || (fails && slices.ContainsFunc(r.after, func(id string) bool { return !slices.Contains(r.order, id) })) {
+	othersPending := slices.ContainsFunc(r.after, func(id string) bool { return !slices.Contains(r.order, id) })
+	if left > 0 || (fails && othersPending) {
 		r.fails[msg.UUID] = max(left-1, 0)
 		return r.err
 	}
@@ -53,18 +63,21 @@ func (r *runs) handle(msg *message.Message) error {
 	return nil
 }
 
-func (r *runs) got() []string {
+func (r *runRecorder) got() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]string{}, r.order...)
 }
 
-func pauses(all ...time.Duration) func(*router.Config) {
+// steppingAside moves a failed message to the inbox, whatever the subscriber's ordering.
+var steppingAside = router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}
+
+func withPauses(all ...time.Duration) func(*router.Config) {
 	return func(c *router.Config) { c.Retry.Pauses = all }
 }
 
-// manyPauses configures enough retries for a message that fails until others have run, even on a slow machine.
-func manyPauses(c *router.Config) {
+// withManyPauses configures enough retries for a message that fails until others have run, even on a slow machine.
+func withManyPauses(c *router.Config) {
 	c.Retry.Pauses = slices.Repeat([]time.Duration{20 * time.Millisecond}, 3000)
 }
 
@@ -72,67 +85,71 @@ func manyPauses(c *router.Config) {
 func TestB6_FailedMessageStepsAside(t *testing.T) {
 	for _, mode := range []string{"transactional", "leased", "batch"} {
 		t.Run(mode, func(t *testing.T) {
-			b := newBench(t, manyPauses)
+			b := newBench(t, withManyPauses)
 			in := make(chan *message.Message)
-			runs := newRuns("fails", map[string]int{"fails": 2})
-			runs.after = []string{"a", "b"}
+			runs := newRunRecorder(runPlan{fails: map[string]int{"fails": 2}, after: []string{"a", "b"}, last: "fails"})
 
 			var subscriber message.Subscriber = fake.Subscriber(in)
 			switch mode {
 			case "batch":
-				b.AddBatchHandler("h", "in", subscriber, router.BatchConfig{}, func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
-					for i, msg := range messages {
-						if err := runs.handle(msg); err != nil {
-							return nil, middleware.BatchError{i: err}
+				b.AddBatchHandler("h", "in", subscriber, router.BatchConfig{},
+					func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
+						for i, msg := range messages {
+							if err := runs.handle(msg); err != nil {
+								return nil, middleware.BatchError{i: err}
+							}
 						}
-					}
-					return nil, nil
-				})
-
+						return nil, nil
+					})
 			case "leased":
-				subscriber = router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
-				fallthrough
+				leased := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
+				b.AddConsumerHandler("h", "in", leased, runs.handle)
 			default:
 				b.AddConsumerHandler("h", "in", subscriber, runs.handle)
 			}
 
 			stop := testutil.Run(t, b)
 			var sent []*message.Message
-			for _, id := range []string{"fails", "a", "b"} { // concurrent deliveries show that the subscription is unordered
+			// Concurrent deliveries show that the subscription is unordered.
+			for _, id := range []string{"fails", "a", "b"} {
 				msg := message.NewMessage(id, []byte("{}"))
 				sent = append(sent, msg)
 				in <- msg
 			}
 
 			for _, msg := range sent {
-				testutil.Receive(t, "the ack", msg.Acked())
+				testutil.Receive(t, "the message's ack", msg.Acked())
 			}
 
 			rows := b.log.Count("debug", "tried again later", "next_try_at")
 			testutil.Receive(t, "the last message's success", runs.done)
 			stop()
+
 			assert.GreaterOrEqual(t, rows, 1, "a line says when the next try is")
 			assert.True(t, b.handled(t, "h", "fails"))
 			assert.Equal(t, "fails", runs.got()[len(runs.got())-1])
 
-			stored, err := b.inbox.Stored(t.Context(), "h")
-			require.NoError(t, err)
+			stored := b.storedCounts(t, "h")
 			assert.Zero(t, stored.Waiting)
 		})
 	}
 }
 
-// B6: if the subscriber delivers one message at a time, a failed message is retried in place, which preserves the order.
+// B6: if the subscriber delivers one message at a time, a failed message is retried in place, which preserves the
+// order.
 func TestB6_FailedMessageOfAPartition(t *testing.T) {
 	for _, aside := range []router.Switch{router.Auto, router.Off} {
 		t.Run(aside.String(), func(t *testing.T) {
-			b := newBench(t, pauses(20*time.Millisecond, time.Millisecond, 300*time.Millisecond), func(c *router.Config) { c.Retry.Aside = aside })
+			schedule := withPauses(20*time.Millisecond, time.Millisecond, 300*time.Millisecond)
+			b := newBench(t, schedule, func(c *router.Config) { c.Retry.Aside = aside })
 			p := fake.NewPartition("a", "b", "c")
-			runs := newRuns("c", map[string]int{"a": 3})
+			runs := newRunRecorder(runPlan{fails: map[string]int{"a": 3}, last: "c"})
 			b.AddConsumerHandler("h", "in", p, runs.handle)
+
 			stop := testutil.Run(t, b)
 			testutil.Receive(t, "the last message's success", runs.done)
 			stop()
+
 			assert.Equal(t, []string{"a", "a", "a", "a", "b", "c"}, runs.got())
 			assert.Equal(t, 3, p.Deliveries(), "tried again without another delivery, which the broker might count")
 		})
@@ -141,27 +158,29 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 
 // B6: with Retry.Aside on, a failed message waits in the inbox even if the subscriber delivers one message at a time.
 func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
-	b := newBench(t, manyPauses, func(c *router.Config) { c.Retry.Aside = router.On })
+	b := newBench(t, withManyPauses, func(c *router.Config) { c.Retry.Aside = router.On })
 	p := fake.NewPartition("a", "b", "c")
-	runs := newRuns("a", map[string]int{"a": 3})
-	runs.after = []string{"b", "c"}
+	runs := newRunRecorder(runPlan{fails: map[string]int{"a": 3}, after: []string{"b", "c"}, last: "a"})
 	b.AddConsumerHandler("h", "in", p, runs.handle)
+
 	stop := testutil.Run(t, b)
 	testutil.Receive(t, "the last message's success", runs.done)
 	stop()
+
 	assert.Equal(t, 3, p.Deliveries(), "each was acknowledged at once")
 }
 
-// B6: a message that waits in place for its retry moves to the inbox as soon as the subscriber delivers another message.
+// B6: a message that waits in place for its retry moves to the inbox as soon as the subscriber delivers another
+// message.
 func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
-	b := newBench(t, pauses(time.Hour))
+	b := newBench(t, withPauses(time.Hour))
 	in := make(chan *message.Message)
-	runs := newRuns("b", map[string]int{"a": 1})
+	runs := newRunRecorder(runPlan{fails: map[string]int{"a": 1}, last: "b"})
 	b.AddConsumerHandler("h", "in", fake.Subscriber(in), runs.handle)
+
 	stop := testutil.Run(t, b)
 	first := message.NewMessage("a", nil)
 	second := message.NewMessage("b", nil)
-
 	in <- first
 	testutil.EventuallyEqual(t, "the first run", 1, func() int { return len(runs.got()) })
 
@@ -170,17 +189,16 @@ func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	testutil.Receive(t, "the second message's ack", second.Acked())
 	stop()
 
-	stored, err := b.inbox.Stored(t.Context(), "h")
-	require.NoError(t, err)
+	stored := b.storedCounts(t, "h")
 	assert.EqualValues(t, 1, stored.Waiting)
 }
 
 // B6: each retry receives the original payload, even if the handler modified it in place.
 func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
-	b := newBench(t, pauses(time.Millisecond, time.Millisecond), func(c *router.Config) { c.Retry.Tries = 2 })
+	b := newBench(t, withPauses(time.Millisecond, time.Millisecond), func(c *router.Config) { c.Retry.Tries = 2 })
 	got := make(chan string, 10)
 	runs := 0
-	b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(msg *message.Message) error {
+	b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), steppingAside), func(msg *message.Message) error {
 		got <- string(msg.Payload)
 		clear(msg.Payload)
 		runs++
@@ -190,36 +208,35 @@ func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
 		return nil
 	})
 
-	stop := testutil.Run(t, b)
+	testutil.Run(t, b)
 	b.publish(t, "in", "m")
-
 	for range 6 {
 		assert.Equal(t, "{}", testutil.Receive(t, "a handled message", got))
 	}
-
-	stop()
 }
 
 // B6: a message with an ordering key also stays unacked while the store is unavailable, because the broker might
 // drop it after a nack.
 func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
-	var away *awayInbox
+	var away *flakyOrderingInbox
 	b := newBench(t, func(c *router.Config) {
-		away = &awayInbox{Memory: c.Inbox.(*inboxstore.Memory)}
+		away = &flakyOrderingInbox{Memory: c.Inbox.(*inboxstore.Memory)}
 		c.Inbox = away
 	})
 
 	in := make(chan *message.Message)
-	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "k" }}),
-		func(*message.Message) error { return nil })
+	cfg := router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "k" }}
+	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), cfg), doNothing)
+
 	stop := testutil.Run(t, b)
 	msg := message.NewMessage("m", nil)
 	in <- msg
+	testutil.Receive(t, "the message's ack", msg.Acked())
 
-	testutil.Receive(t, "the ack", msg.Acked())
 	assert.EqualValues(t, 2, away.asked.Load())
 	assert.True(t, b.log.Has("error", "The message stays unacked while the lookup is retried", "message_uuid=m"), b.log)
 
+	// The router closes before the next message's lookup is retried.
 	away.asked.Store(0)
 	msg = message.NewMessage("n", nil)
 	in <- msg
@@ -227,17 +244,17 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 	testutil.EventuallyEqual(t, "the failed lookup", 1, away.asked.Load, testutil.Every(time.Millisecond))
 
 	stop()
-	testutil.Receive(t, "the nack", msg.Nacked())
+	testutil.Receive(t, "the message's nack", msg.Nacked())
 	assert.False(t, b.handled(t, "h", "n"), "an earlier message of its key may wait")
 }
 
-// awayInbox fails the first call of Behind.
-type awayInbox struct {
+// flakyOrderingInbox fails the first call of Behind.
+type flakyOrderingInbox struct {
 	*inboxstore.Memory
 	asked atomic.Int64
 }
 
-func (a *awayInbox) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
+func (a *flakyOrderingInbox) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
 	if a.asked.Add(1) == 1 {
 		return false, false, errPlanned
 	}
@@ -246,18 +263,22 @@ func (a *awayInbox) Behind(ctx context.Context, p inbox.Postponed) (kept, waits 
 
 // B6: a failed message delays only later messages with the same ordering key.
 func TestB6_OrderingKeyWaitsForItsFailedMessage(t *testing.T) {
-	b := newBench(t, manyPauses)
+	b := newBench(t, withManyPauses)
 	p := fake.NewPartition("x0", "x1", "y0", "x2", "y1")
-	runs := newRuns("x2", map[string]int{"x0": 1})
-	runs.after = []string{"y1"}
-	b.AddConsumerHandler("h", "in", router.Configure(p, router.SubscriberConfig{
-		Retry: router.Retry{Aside: router.On}, OrderingKey: func(msg *message.Message) string { return msg.UUID[:1] },
-	}), runs.handle)
+	runs := newRunRecorder(runPlan{fails: map[string]int{"x0": 1}, after: []string{"y1"}, last: "x2"})
+	cfg := router.SubscriberConfig{
+		Retry:       router.Retry{Aside: router.On},
+		OrderingKey: func(msg *message.Message) string { return msg.UUID[:1] },
+	}
+	b.AddConsumerHandler("h", "in", router.Configure(p, cfg), runs.handle)
+
 	stop := testutil.Run(t, b)
 	testutil.Receive(t, "the last message's success", runs.done)
 	stop()
 
 	got := runs.got()
 	assert.Equal(t, []string{"x0", "x1", "x2"}, got[len(got)-3:], "%v", got)
-	assert.Equal(t, []string{"y0", "y1"}, slices.DeleteFunc(got[:len(got)-3], func(id string) bool { return id == "x0" }))
+	assert.Equal(t, []string{"y0", "y1"}, slices.DeleteFunc(got[:len(got)-3], func(id string) bool {
+		return id == "x0"
+	}))
 }

@@ -12,8 +12,8 @@ import (
 
 func TestFindListsAReusedRowUnderACustomMessageID(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{MessageID: func(*message.Message) string { return "order-1" }})
-	s.send("a", "")
-	s.send("b", "")
+	s.send(reusedMessage{payload: "a"})
+	s.send(reusedMessage{payload: "b"})
 	row := s.requireDead(1)[0]
 
 	found, err := s.store.Find(t.Context(), inbox.Lookup{MessageID: "order-1"})
@@ -26,6 +26,7 @@ func TestFindListsAReusedRowUnderACustomMessageID(t *testing.T) {
 	erased, err := s.store.Erase(t.Context(), inbox.Erasure{MessageID: "id"})
 	require.NoError(t, err)
 	require.Zero(t, erased, "the UUID is not the message's ID")
+
 	_, err = s.store.Erase(t.Context(), inbox.Erasure{MessageID: "order-1"})
 	require.NoError(t, err)
 	s.requireDead(0)

@@ -23,9 +23,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// oneID publishes payloads under the same ID, and waits for each ack.
-func oneID(t *testing.T) (*gochannel.GoChannel, func(payloads ...string)) {
-	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
+// newSameIDBroker returns a broker, and a function that publishes payloads under the same ID and waits for each ack.
+func newSameIDBroker(t *testing.T) (broker *gochannel.GoChannel, publish func(payloads ...string)) {
+	broker = gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	return broker, func(payloads ...string) {
 		for _, payload := range payloads {
 			require.NoError(t, broker.Publish("a", message.NewMessage("id", []byte(payload))))
@@ -47,22 +47,24 @@ func replayByNumber(t *testing.T, store *inboxstore.Store) {
 
 func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 	b := newBench(t, withInbox)
-	broker, publish := oneID(t)
-	b.AddConsumerHandler("plain", "a", broker, nothing)
-	b.AddConsumerHandler("leased", "a", router.Configure(broker, router.SubscriberConfig{Mode: router.Leased}), nothing)
-	b.AddConsumerHandler("shared", "a", router.Configure(broker, router.SubscriberConfig{Batch: 2}), nothing)
-	b.AddBatchHandler("batch", "a", broker, router.BatchConfig{}, func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil })
+	broker, publish := newSameIDBroker(t)
+	b.AddConsumerHandler("plain", "a", broker, doNothing)
+	subscriber := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased})
+	b.AddConsumerHandler("leased", "a", subscriber, doNothing)
+	b.AddConsumerHandler("shared", "a", router.Configure(broker, router.SubscriberConfig{Batch: 2}), doNothing)
+	b.AddBatchHandler("batch", "a", broker, router.BatchConfig{}, ignoreBatch)
 	b.AddConsumerHandler("keyed", "a", router.Configure(broker, router.SubscriberConfig{
 		IdempotencyKey: func(*message.Message) (tenant, key string) { return "", "order" },
-	}), nothing)
-	testutil.Run(t, b)
+	}), doNothing)
 
+	testutil.Run(t, b)
 	publish("1", "1")
 	require.False(t, b.log.Has("error"), b.log)
 
 	publish("2", "3")
 	for _, consumer := range []string{"plain", "leased", "shared", "batch"} {
-		assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused", "consumer="+consumer, "message_uuid=id", "unique UUID"), b.log)
+		assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused", "consumer="+consumer,
+			"message_uuid=id", "unique UUID"), b.log)
 	}
 
 	assert.Equal(t, 4, b.log.Count("error"), b.log)
@@ -70,8 +72,9 @@ func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 
 func TestReusedIDIsLoggedIfBothMessagesFail(t *testing.T) {
 	b := newBench(t, withInbox)
-	broker, publish := oneID(t)
+	broker, publish := newSameIDBroker(t)
 	b.AddConsumerHandler("billing", "a", broker, func(*message.Message) error { return errors.New("failed") })
+
 	testutil.Run(t, b)
 	publish("1", "2")
 	assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused"), b.log)
@@ -83,11 +86,14 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 		"MessageID": {MessageID: func(*message.Message) string { return "custom" }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db, store, tables := strictTables(t)
+			db, store, tables := newSQLiteInbox(t)
 			b := newBench(t, strict(), withInbox, tables, func(c *router.Config) {
-				c.OnDead = func(context.Context, inbox.Dead) error { t.Error("the dead hook ran"); return nil }
+				c.OnDead = func(context.Context, inbox.Dead) error {
+					t.Error("the dead hook ran")
+					return nil
+				}
 			})
-			broker, publish := oneID(t)
+			broker, publish := newSameIDBroker(t)
 			handled := make(chan string, 10)
 			b.AddConsumerHandler("billing", "a", router.Configure(broker, cfg), func(msg *message.Message) error {
 				handled <- msg.UUID + " " + string(msg.Payload)
@@ -95,16 +101,18 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 			})
 
 			testutil.Run(t, b)
-
 			publish("1", "2", "1", "2", "3")
 			require.Equal(t, "id 1", testutil.Receive(t, "a handled message", handled))
 
-			payloads, causes := deadLetters(t, db, 2)
+			payloads, causes := awaitDeadRows(t, db, 2)
 			require.ElementsMatch(t, []string{"2", "3"}, payloads)
 			require.Contains(t, causes[0], "Config.Strict rejects message_id_reused")
 
 			replayByNumber(t, store)
-			require.ElementsMatch(t, []string{"id 2", "id 3"}, []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)})
+			require.ElementsMatch(t, []string{"id 2", "id 3"}, []string{
+				testutil.Receive(t, "a handled message", handled),
+				testutil.Receive(t, "a handled message", handled),
+			})
 			require.NoError(t, b.Close())
 			require.Empty(t, handled)
 		})
@@ -112,15 +120,16 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 }
 
 func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
-	_, store, tables := strictTables(t)
+	_, store, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), withInbox, tables)
-	broker, publish := oneID(t)
-	b.AddConsumerHandler("billing", "a", broker, nothing)
+	broker, publish := newSameIDBroker(t)
+	b.AddConsumerHandler("billing", "a", broker, doNothing)
 	_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 	require.NoError(t, err)
 
 	testutil.Run(t, b)
 	publish("1", "2")
+
 	_, err = store.Resume(t.Context(), "billing")
 	require.NoError(t, err)
 	b.awaitLog(t, "error", "event=message_dead_invalid")
@@ -132,13 +141,13 @@ func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
 }
 
 func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), withInbox, tables, func(c *router.Config) {
 		c.Retry.Pauses = []time.Duration{}
 		c.Retry.MaxAttempts = 1
 	})
 
-	broker, publish := oneID(t)
+	broker, publish := newSameIDBroker(t)
 	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {
 		if string(msg.Payload) == "broken" {
 			return errors.New("broken")
@@ -148,7 +157,8 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 
 	testutil.Run(t, b)
 	publish("broken")
-	deadLetters(t, db, 1)
+	awaitDeadRows(t, db, 1)
+
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 
@@ -163,7 +173,7 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 	}, testutil.Showing(b.log.String))
 
 	publish("broken")
-	deadLetters(t, db, 0)
+	awaitDeadRows(t, db, 0)
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
@@ -175,21 +185,21 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 		release := make(chan struct{})
 		var arrived atomic.Int32
 		source := make(fake.Subscriber)
-		b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), nothing).
-			AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-				return func(msg *message.Message) ([]*message.Message, error) {
-					switch arrived.Add(1) {
-					case 1: // the first to arrive is not the handled payload
-						<-release
-					case 2:
-						defer func() { <-release }()
-					}
-					return next(msg)
+		subscriber := router.Configure(source, router.SubscriberConfig{Ordered: router.Off})
+		h := b.AddConsumerHandler("billing", "a", subscriber, doNothing)
+		h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				switch arrived.Add(1) {
+				case 1: // the first to arrive is not the handled payload
+					<-release
+				case 2:
+					defer func() { <-release }()
 				}
-			})
+				return next(msg)
+			}
+		})
 
 		testutil.Run(t, b)
-
 		for _, payload := range []string{"other", "handled", "handled"} {
 			msg := message.NewMessage("id", []byte(payload))
 			msg.Metadata.Set("payload", payload)
@@ -200,8 +210,7 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 		close(release)
 		synctest.Wait()
 		require.NoError(t, b.Close())
-		dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
+		dead := b.listDead(t)
 		require.Len(t, dead, 1)
 		require.Equal(t, "other", dead[0].Envelope.Message.Metadata.Get("payload"))
 	})
@@ -216,15 +225,25 @@ func decoding(source fake.Subscriber) message.Subscriber {
 	})
 }
 
+// undecoded returns a message that the subscriber's marshaler has failed to read.
+func undecoded(ctx context.Context, id, body string) *message.Message {
+	info := delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}
+	return message.NewMessageWithContext(delivery.WithBrokerInfo(ctx, info), id, []byte(body))
+}
+
 func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), tables)
 	source := make(fake.Subscriber)
 	handled := make(chan string, 10)
-	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error {
+		handled <- string(msg.Payload)
+		return nil
+	})
+
 	testutil.Run(t, b)
-	source <- message.NewMessageWithContext(delivery.WithBrokerInfo(t.Context(), delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
-	deadLetters(t, db, 1)
+	source <- undecoded(t.Context(), "id", "<1>")
+	awaitDeadRows(t, db, 1)
 
 	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
@@ -233,15 +252,19 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	duplicate := message.NewMessage("id", []byte("1"))
 	source <- duplicate
 	testutil.Receive(t, "the duplicate's ack", duplicate.Acked())
+
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
 func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), tables)
 	source := make(fake.Subscriber)
 	handled := make(chan string, 10)
-	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error {
+		handled <- string(msg.Payload)
+		return nil
+	})
 
 	b.AddSubscriberDecorators(fake.Split(func(msg *message.Message) []*message.Message {
 		copied := msg.Copy()
@@ -253,30 +276,30 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	source <- message.NewMessage("id", []byte("1"))
 	require.Equal(t, "1", testutil.Receive(t, "a handled message", handled))
 
-	source <- message.NewMessageWithContext(delivery.WithBrokerInfo(t.Context(), delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
-	deadLetters(t, db, 1)
+	source <- undecoded(t.Context(), "", "<2>")
+	awaitDeadRows(t, db, 1)
 
-	for replay := range 2 { // the first replay reveals the reused ID
-		replayByNumber(t, store)
-		if replay == 0 {
-			deadLetters(t, db, 1)
-		}
-	}
+	// The first replay reveals the reused ID.
+	replayByNumber(t, store)
+	awaitDeadRows(t, db, 1)
+
+	replayByNumber(t, store)
 
 	require.Equal(t, "2", testutil.Receive(t, "a handled message", handled))
 }
 
 // Another process has handled the ID, so this process cannot know which payload is the duplicate.
 func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: "id"})
 		return err
 	}))
 
 	b := newBench(t, strict(), withInbox, tables)
-	broker, publish := oneID(t)
-	b.AddConsumerHandler("billing", "a", broker, nothing)
+	broker, publish := newSameIDBroker(t)
+	b.AddConsumerHandler("billing", "a", broker, doNothing)
+
 	testutil.Run(t, b)
 	publish("1", "2", "1")
 	require.NoError(t, b.Close())
@@ -285,7 +308,7 @@ func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
 
-	payloads, causes := deadLetters(t, db, 2)
+	payloads, causes := awaitDeadRows(t, db, 2)
 	require.ElementsMatch(t, []string{"1", "2"}, payloads)
 
 	for _, cause := range causes {
@@ -294,7 +317,7 @@ func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 }
 
 func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), withInbox, tables)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -303,23 +326,23 @@ func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
 		}
 	})
 
-	broker, publish := oneID(t)
-	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{
-		IdempotencyKey: func(msg *message.Message) (tenant, key string) {
-			return msg.Metadata.Get("tenant"), string(msg.Payload)
-		},
-	}), nothing)
+	broker, publish := newSameIDBroker(t)
+	cfg := router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (tenant, key string) {
+		return msg.Metadata.Get("tenant"), string(msg.Payload)
+	}}
+	b.AddConsumerHandler("billing", "a", router.Configure(broker, cfg), doNothing)
 
 	testutil.Run(t, b)
 	publish("1", "2")
-	deadLetters(t, db, 1)
+	awaitDeadRows(t, db, 1)
+
 	erased, err := store.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
 	require.NoError(t, err)
 	require.Equal(t, 1, erased.Canceled)
 }
 
 func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), withInbox, tables)
 	handled := make(chan string, 10)
 
@@ -330,13 +353,19 @@ func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
 		}
 	})
 
-	broker, publish := oneID(t)
-	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}),
-		func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	broker, publish := newSameIDBroker(t)
+	cfg := router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}
+	subscriber := router.Configure(broker, cfg)
+	b.AddConsumerHandler("billing", "a", subscriber, func(msg *message.Message) error {
+		handled <- string(msg.Payload)
+		return nil
+	})
+
 	testutil.Run(t, b)
 	publish("1", "2")
-	deadLetters(t, db, 1)
+	awaitDeadRows(t, db, 1)
 
 	replayByNumber(t, store)
-	require.Equal(t, []string{"1", "2"}, []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)})
+	require.Equal(t, "1", testutil.Receive(t, "a handled message", handled))
+	require.Equal(t, "2", testutil.Receive(t, "a handled message", handled))
 }

@@ -23,8 +23,13 @@ func routeTo(publisher message.Publisher, topics ...string) router.Route {
 	return router.Route{Topics: topics, Publisher: publisher}
 }
 
-func (b *bench) appendRow(t *testing.T, topic, id, key string) {
-	_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, OrderingKey: key, Message: message.NewMessage(id, nil)})
+type outboxRow struct{ topic, id, orderingKey string }
+
+// appendRow enqueues a message without a payload.
+func (b *bench) appendRow(t *testing.T, row outboxRow) {
+	msg := message.NewMessage(row.id, nil)
+	envelope := outboxstore.Envelope{Topic: row.topic, OrderingKey: row.orderingKey, Message: msg}
+	_, err := b.outbox.AppendOwn(t.Context(), envelope)
 	require.NoError(t, err)
 }
 
@@ -34,10 +39,22 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 		noDefault          bool
 		orders, mail, rest []string
 	}{
-		"all topics":   {orders: []string{"orders.eu", "orders.us"}, mail: []string{"mail"}, rest: []string{"mail.bulk", "other"}},
+		"all topics": {
+			orders: []string{"orders.eu", "orders.us"},
+			mail:   []string{"mail"},
+			rest:   []string{"mail.bulk", "other"},
+		},
 		"no Publisher": {noDefault: true, orders: []string{"orders.eu", "orders.us"}, mail: []string{"mail"}},
-		"only":         {limit: outboxstore.OnlyTopics("orders.eu", "other"), orders: []string{"orders.eu"}, rest: []string{"other"}},
-		"except":       {limit: outboxstore.ExceptTopics("orders.eu", "mail*"), orders: []string{"orders.us"}, rest: []string{"other"}},
+		"only": {
+			limit:  outboxstore.OnlyTopics("orders.eu", "other"),
+			orders: []string{"orders.eu"},
+			rest:   []string{"other"},
+		},
+		"except": {
+			limit:  outboxstore.ExceptTopics("orders.eu", "mail*"),
+			orders: []string{"orders.us"},
+			rest:   []string{"other"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -53,7 +70,7 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 
 				testutil.Run(t, b)
 				for _, topic := range []string{"orders.eu", "orders.us", "mail", "mail.bulk", "other"} {
-					b.appendRow(t, topic, topic, "")
+					b.appendRow(t, outboxRow{topic: topic, id: topic})
 				}
 
 				time.Sleep(time.Minute)
@@ -68,7 +85,10 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 func TestC13_OutageOfOneBroker(t *testing.T) {
 	errDown := errors.New("connection refused")
 	for name, failure := range map[string]error{
-		"unavailable": outboxstore.Unavailable(errDown), "busy": outboxstore.Busy(errDown), "unclassified": errDown, "hanging": nil,
+		"unavailable":  outboxstore.Unavailable(errDown),
+		"busy":         outboxstore.Busy(errDown),
+		"unclassified": errDown,
+		"hanging":      nil,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -92,17 +112,18 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 				})
 
 				testutil.Run(t, b)
-				b.appendRow(t, "mail", "first", "shared")
-				b.appendRow(t, "orders", "second", "shared")
+				b.appendRow(t, outboxRow{topic: "mail", id: "first", orderingKey: "shared"})
+				b.appendRow(t, outboxRow{topic: "orders", id: "second", orderingKey: "shared"})
 
 				for i := range 500 { // more than a forwarder holds at a time
-					b.appendRow(t, "mail", fmt.Sprint(i), "")
+					b.appendRow(t, outboxRow{topic: "mail", id: fmt.Sprint(i)})
 				}
 
 				for i := range 5 {
 					time.Sleep(20 * time.Second)
-					b.appendRow(t, "orders", fmt.Sprint(i), fmt.Sprint(i))
+					b.appendRow(t, outboxRow{topic: "orders", id: fmt.Sprint(i), orderingKey: fmt.Sprint(i)})
 					synctest.Wait()
+
 					require.Len(t, healthy.IDs(), i+1, "the healthy broker receives a message immediately")
 				}
 
@@ -113,6 +134,7 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 				down.Store(false)
 				close(recovered)
 				time.Sleep(10 * time.Minute)
+
 				require.Len(t, slices.Compact(slices.Sorted(slices.Values(failing.IDs()))), 501)
 				require.Contains(t, healthy.IDs(), "second")
 			})
@@ -135,12 +157,13 @@ func TestC13_RoutesDrainConcurrently(t *testing.T) {
 
 		stop := testutil.Run(t, b)
 		for _, topic := range []string{"a", "b", "c"} {
-			b.appendRow(t, topic, topic, "")
+			b.appendRow(t, outboxRow{topic: topic, id: topic})
 		}
 
 		synctest.Wait()
 		start := time.Now()
 		stop()
+
 		require.Less(t, time.Since(start), 10*time.Second)
 
 		stats, err := b.outbox.Stats(t.Context())
@@ -152,32 +175,49 @@ func TestC13_RoutesDrainConcurrently(t *testing.T) {
 func TestRoutesAreValidated(t *testing.T) {
 	p := &fake.Publisher{}
 	for want, routes := range map[string][]router.Route{
-		"Routes[0].Topics is empty":                       {routeTo(p)},
-		"Routes[1].Topics has an empty name":              {routeTo(p, "a"), routeTo(p, "")},
-		`Routes[0].Topics has the name "*.eu"`:            {routeTo(p, "*.eu")},
-		"Routes[0].Publisher is nil":                      {routeTo(nil, "a")},
-		"Routes[1].Publisher is nil":                      {routeTo(p, "a"), routeTo((*fake.Publisher)(nil), "b")},
-		`Routes[0] and Routes[1] both match ["b"]`:        {routeTo(p, "a", "b"), routeTo(p, "b")},
-		`Routes[0] and Routes[2] both match ["orders.*"]`: {routeTo(p, "orders.*"), routeTo(p, "a"), routeTo(p, "ord*")},
+		"Routes[0].Topics is empty":                {routeTo(p)},
+		"Routes[1].Topics has an empty name":       {routeTo(p, "a"), routeTo(p, "")},
+		`Routes[0].Topics has the name "*.eu"`:     {routeTo(p, "*.eu")},
+		"Routes[0].Publisher is nil":               {routeTo(nil, "a")},
+		"Routes[1].Publisher is nil":               {routeTo(p, "a"), routeTo((*fake.Publisher)(nil), "b")},
+		`Routes[0] and Routes[1] both match ["b"]`: {routeTo(p, "a", "b"), routeTo(p, "b")},
+		`Routes[0] and Routes[2] both match ["orders.*"]`: {
+			routeTo(p, "orders.*"),
+			routeTo(p, "a"),
+			routeTo(p, "ord*"),
+		},
 	} {
-		_, err := router.New(prepareBench(func(cfg *router.Config) { cfg.Routes = routes }).cfg, nil)
-		require.ErrorContains(t, err, want)
+		t.Run(want, func(t *testing.T) {
+			b := prepareBench(func(cfg *router.Config) { cfg.Routes = routes })
+			_, err := router.New(b.cfg, nil)
+			require.ErrorContains(t, err, want)
+		})
 	}
 
-	_, err := router.New(prepareBench(func(cfg *router.Config) {
-		cfg.Outbox = nil
-		cfg.Routes = []router.Route{routeTo(p, "a")}
-		cfg.Forwarder.Topics = outboxstore.OnlyTopics()
-	}).cfg, nil)
-	require.ErrorContains(t, err, "Routes is set, but Outbox is nil")
-	require.ErrorContains(t, err, "Forwarder.Topics is empty")
+	t.Run("no outbox and no topics", func(t *testing.T) {
+		b := prepareBench(func(cfg *router.Config) {
+			cfg.Outbox = nil
+			cfg.Routes = []router.Route{routeTo(p, "a")}
+			cfg.Forwarder.Topics = outboxstore.OnlyTopics()
+		})
 
-	_, err = router.New(prepareBench(func(cfg *router.Config) {
-		cfg.Publisher = nil
-		cfg.Routes = []router.Route{routeTo(p, "a")}
-		cfg.Forwarder.Topics = outboxstore.OnlyTopics("b")
-	}).cfg, nil)
-	require.ErrorContains(t, err, "Forwarder.Topics excludes every topic")
+		_, err := router.New(b.cfg, nil)
+
+		require.ErrorContains(t, err, "Routes is set, but Outbox is nil")
+		require.ErrorContains(t, err, "Forwarder.Topics is empty")
+	})
+
+	t.Run("every topic is excluded", func(t *testing.T) {
+		b := prepareBench(func(cfg *router.Config) {
+			cfg.Publisher = nil
+			cfg.Routes = []router.Route{routeTo(p, "a")}
+			cfg.Forwarder.Topics = outboxstore.OnlyTopics("b")
+		})
+
+		_, err := router.New(b.cfg, nil)
+
+		require.ErrorContains(t, err, "Forwarder.Topics excludes every topic")
+	})
 }
 
 func TestRoutePublisherWithoutConfirmsIsReported(t *testing.T) {
@@ -185,6 +225,7 @@ func TestRoutePublisherWithoutConfirmsIsReported(t *testing.T) {
 		cfg.Routes = []router.Route{routeTo(&amqp.Publisher{}, "a", "b*")}
 		cfg.Publisher = &amqp.Publisher{}
 	})
+
 	require.True(t, b.log.Has("error", "WARNING", "ConfirmDelivery", "route=default"), b.log.String())
 	require.True(t, b.log.Has("error", "WARNING", "ConfirmDelivery", "route=a,b*"), b.log.String())
 }
@@ -213,21 +254,27 @@ func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
 func TestHandlersOwnPublisherIsReported(t *testing.T) {
 	main := &fake.Publisher{}
 	routed := &fake.Publisher{}
-	tagged := incomparablePublisher{&fake.Publisher{}, []string{"a"}}
-	outboxPublisher := prepareBench().outbox.Publisher(outboxstore.PublisherConfig{Describe: func(*outboxstore.Envelope) {}})
+	tagged := incomparablePublisher{Publisher: &fake.Publisher{}, tags: []string{"a"}}
+	outboxPublisher := prepareBench().outbox.Publisher(outboxstore.PublisherConfig{
+		Describe: func(*outboxstore.Envelope) {},
+	})
 	for name, c := range map[string]struct {
 		topic             string
 		publisher         message.Publisher
 		noForwarder       bool
 		unused, unhandled bool
 	}{
-		"nil":                      {topic: "other"},
-		"Config.Publisher":         {topic: "other", publisher: main},
-		"the route's publisher":    {topic: "routed", publisher: routed},
-		"the outbox's publisher":   {topic: "other", publisher: outboxPublisher},
-		"incomparable, same":       {topic: "tagged", publisher: tagged},
-		"wrapped by the route":     {topic: "tagged", publisher: tagged.Publisher},
-		"incomparable, different":  {topic: "tagged", publisher: incomparablePublisher{routed, tagged.tags}, unused: true},
+		"nil":                    {topic: "other"},
+		"Config.Publisher":       {topic: "other", publisher: main},
+		"the route's publisher":  {topic: "routed", publisher: routed},
+		"the outbox's publisher": {topic: "other", publisher: outboxPublisher},
+		"incomparable, same":     {topic: "tagged", publisher: tagged},
+		"wrapped by the route":   {topic: "tagged", publisher: tagged.Publisher},
+		"incomparable, different": {
+			topic:     "tagged",
+			publisher: incomparablePublisher{Publisher: routed, tags: tagged.tags},
+			unused:    true,
+		},
 		"another route's":          {topic: "other", publisher: routed, unused: true},
 		"Config.Publisher, routed": {topic: "routed", publisher: main, unused: true},
 		"excluded topic":           {topic: "excluded", unhandled: true},
@@ -246,7 +293,7 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 					}
 				})
 
-				b.AddConsumerHandler("other", "other", b.subscriber(), nothing)
+				b.AddConsumerHandler("other", "other", b.subscriber(), doNothing)
 				add := b.AddHandler
 				if how == "embedded" {
 					add = b.Router.Router.AddHandler
@@ -262,10 +309,12 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 					testutil.Run(t, b)
 				}
 
-				require.Equal(t, c.unused, b.log.Has("error", "event=handler_publisher_unused"), b.log.String())
+				const unused = "event=handler_publisher_unused"
+				notForwarded := c.noForwarder || c.unhandled
+				require.Equal(t, c.unused, b.log.Has("error", unused), b.log.String())
 				require.Equal(t, c.unhandled, b.log.Has("error", "publish_topic_not_forwarded"), b.log.String())
-				require.Equal(t, c.unused && (c.noForwarder || c.unhandled), b.log.Has("error", "event=handler_publisher_unused", "does not forward"))
-				require.Equal(t, c.unused && !c.noForwarder && !c.unhandled, b.log.Has("error", "event=handler_publisher_unused", "route="))
+				require.Equal(t, c.unused && notForwarded, b.log.Has("error", unused, "does not forward"))
+				require.Equal(t, c.unused && !notForwarded, b.log.Has("error", unused, "route="))
 			})
 		}
 	}

@@ -48,7 +48,7 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		letters := make(fake.Sink, 2)
-		b := newBench(t, pauses(time.Second, 10*time.Second), func(c *router.Config) {
+		b := newBench(t, withPauses(time.Second, 10*time.Second), func(c *router.Config) {
 			c.OnDead = publishDead(c.Outbox.(*outboxstore.Memory).Publisher(), "dead_letters")
 			c.Publisher = letters
 		})
@@ -64,10 +64,15 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 		letter := testutil.Receive(t, "the dead letter", letters)
 		assert.EqualValues(t, 3, runs.Load())
 		assert.Equal(t, "{}", string(letter.Payload))
-		assert.Subset(t, letter.Metadata, message.Metadata{"consumer": "h", "original_id": "order", "error": "declined ?"})
+		assert.Subset(t, letter.Metadata, message.Metadata{
+			"consumer":    "h",
+			"original_id": "order",
+			"error":       "declined ?",
+		})
 
 		b.publish(t, "in", "invalid\x00")
 		assert.NotEmpty(t, testutil.Receive(t, "the dead letter", letters).Metadata["error"])
+
 		stop()
 		assert.Empty(t, letters)
 		assert.NotContains(t, b.log.String(), "retry_schedule_shortened")
@@ -94,32 +99,33 @@ func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
 				test.own.Consumer = "h"
 				subscriber, err := inboxstore.NewSubscriber(b.inbox, test.own)
 				require.NoError(t, err)
-				b.AddConsumerHandler("h", "in", subscriber, func(*message.Message) error { return errPlanned })
-				stop := testutil.Run(t, b)
-				_, err = b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil)}})
-				require.NoError(t, err)
+				b.AddConsumerHandler("h", "in", subscriber, alwaysFail)
 
+				stop := testutil.Run(t, b)
+				b.acceptMessage(t, "h", "in", message.NewMessage("1", nil))
 				time.Sleep(5 * time.Minute)
 				stop()
-				dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-				require.NoError(t, err)
+
+				dead := b.listDead(t)
 				assert.Len(t, dead, test.dead)
-				assert.Equal(t, test.dead, b.log.Count("error", "event=retry_schedule_shortened", "about 3s instead of 2h36m12s"), b.log)
+
+				warnings := b.log.Count("error", "event=retry_schedule_shortened", "about 3s instead of 2h36m12s")
+				assert.Equal(t, test.dead, warnings, b.log)
 			})
 		})
 	}
 }
 
 func TestB6_ShortenedScheduleOfAThrottledHandler(t *testing.T) {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	require.NoError(t, migrate.Throttle(t.Context(), db, store.UnitOfWork().Dialect()))
 	b := newBench(t, tables, func(c *router.Config) { c.Accepted.MaxRetry = time.Minute })
 	subscriber, err := throttle.NewSubscriber(store, throttle.Config{Consumer: "h"})
 	require.NoError(t, err)
 
-	b.AddConsumerHandler("h", "in", subscriber, nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	b.AddConsumerHandler("h", "in", subscriber, doNothing)
+	b.requireStartup(t)
+
 	assert.True(t, b.log.Has("error", "event=retry_schedule_shortened", "setting=Config.Accepted.MaxRetry"), b.log)
 	assert.True(t, b.log.Has("info", "event=handler_plan", "backoff=[1s 2s 4s 8s]", "max_attempts=5"), b.log)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -21,27 +20,28 @@ import (
 // Service was set are not handled again.
 func TestA6_ServicesOnOneDatabase(t *testing.T) {
 	db := openSQLite(t)
+
+	// run delivers the messages to a new router of the service, and returns how many of them its handler receives.
 	isNew := false
 	run := func(service string, ids ...string) int64 {
 		work := uow.New(uow.SQLX(db), dialect.SQLite)
-		b := newBench(t, func(c *router.Config) {
-			c.Inbox = inboxstore.New(work)
-			c.UnitOfWork = work
-			c.Outbox = nil
-			c.Publisher = nil
+		b := newBench(t, withSQLInbox(work), func(c *router.Config) {
 			c.Service = service
 			c.NewService = isNew
 		})
 
 		var runs atomic.Int64
 		in := make(chan *message.Message)
-		b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { runs.Add(1); return nil })
-		stop := testutil.Run(t, b)
+		b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error {
+			runs.Add(1)
+			return nil
+		})
 
+		stop := testutil.Run(t, b)
 		for _, id := range ids {
 			msg := message.NewMessage(id, nil)
 			in <- msg
-			testutil.Receive(t, "the ack", msg.Acked())
+			testutil.Receive(t, "the message's ack", msg.Acked())
 		}
 
 		stop()
@@ -65,29 +65,23 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 // A12: if a middleware copies a message without its context, the error names the fix even when Service is set.
 func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 	work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
-	b := newBench(t, func(c *router.Config) {
-		c.Inbox = inboxstore.New(work)
-		c.UnitOfWork = work
-		c.Outbox = nil
-		c.Publisher = nil
-		c.Service = "shop"
-	})
+	b := newBench(t, withSQLInbox(work), func(c *router.Config) { c.Service = "shop" })
 
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return next(msg.Copy()) }
 	})
 	in := make(chan *message.Message)
-	b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { return nil })
-	stop := testutil.Run(t, b)
+	b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), doNothing)
 
+	testutil.Run(t, b)
 	in <- message.NewMessage("a", nil)
 	b.awaitLog(t, "error", "Handler failed", "copied.SetContext(msg.Context())")
-
-	stop()
 }
 
+// openSQLite returns a new, migrated database.
 func openSQLite(t *testing.T) *sqlx.DB {
-	db, err := sqlx.Open("sqlite", t.TempDir()+"/shared.db?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+	db, err := sqlx.Open("sqlite", t.TempDir()+"/shared.db"+options)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.SQLite))

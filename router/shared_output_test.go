@@ -19,13 +19,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// allAtOnce delivers the messages while the handler is blocked, so that they share a transaction. It waits for
-// their acks and returns the published messages. The handler receives the sequence number of its transaction.
-func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg *message.Message, transaction int) ([]*message.Message, error)) (*bench, []*message.Message) {
-	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Inbox = atOnce{c.Inbox.(*inboxstore.Memory)} })
+// numberedHandler is a handler that also receives the sequence number of its transaction.
+type numberedHandler func(msg *message.Message, transaction int) ([]*message.Message, error)
+
+// handleTogether delivers the messages while the handler is blocked, so that up to batch of them share a transaction.
+// It waits for their acks and returns the published messages.
+func handleTogether(
+	t *testing.T,
+	batch int,
+	all []*message.Message,
+	handler numberedHandler,
+) (*bench, []*message.Message) {
+	b := newBench(t, withPauses(time.Hour), func(c *router.Config) {
+		c.Inbox = bulkInsertInbox{c.Inbox.(*inboxstore.Memory)}
+	})
 	in := make(chan *message.Message)
 
-	free := make(chan bool)
+	free := make(chan struct{})
 	var mu sync.Mutex
 	numbers := map[any]int{}
 	b.AddHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: batch}), "out", nil,
@@ -44,9 +54,9 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 			if numbers[conn] == 0 {
 				numbers[conn] = len(numbers) + 1
 			}
-
 			n := numbers[conn]
 			mu.Unlock()
+
 			return handler(msg, n)
 		})
 
@@ -70,11 +80,12 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 
 	close(free)
 	for _, msg := range sent {
-		testutil.Receive(t, "the ack", msg.Acked())
+		testutil.Receive(t, "the message's ack", msg.Acked())
 	}
 
 	time.Sleep(time.Minute) // let the forwarder publish
 	stop()
+
 	synctest.Wait()
 
 	return b, published
@@ -84,7 +95,8 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 // message inherits nothing from the others.
 func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 	before := otel.GetTextMapPropagator()
-	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
+	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{},
+		propagation.Baggage{}))
 	t.Cleanup(func() { otel.SetTextMapPropagator(before) })
 
 	for _, batch := range []int{1, 100} {
@@ -103,12 +115,15 @@ func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 					all = append(all, msg)
 				}
 
-				_, published := allAtOnce(t, batch, all, func(msg *message.Message, _ int) ([]*message.Message, error) {
-					return []*message.Message{message.NewMessage("re "+msg.UUID, nil)}, nil
-				})
+				_, published := handleTogether(t, batch, all,
+					func(msg *message.Message, _ int) ([]*message.Message, error) {
+						return []*message.Message{message.NewMessage("re "+msg.UUID, nil)}, nil
+					})
+
 				require.Len(t, published, len(all))
 
-				for _, msg := range published { // other tests of this package may have set a tracer, which begins a trace for "none"
+				// Other tests of this package may have set a tracer, which begins a trace for "none".
+				for _, msg := range published {
 					parts := strings.Split(msg.Metadata.Get("traceparent")+"-", "-")
 					id := strings.TrimPrefix(msg.UUID, "re ")
 					if id == "none" {
@@ -136,10 +151,12 @@ func TestA5_A21_RefusedOutputIsItsMessagesFault(t *testing.T) {
 
 		runs := map[int][]string{}
 		var mu sync.Mutex
-		b, _ := allAtOnce(t, 100, all, func(msg *message.Message, transaction int) ([]*message.Message, error) {
+		const batch = 100
+		b, _ := handleTogether(t, batch, all, func(msg *message.Message, transaction int) ([]*message.Message, error) {
 			mu.Lock()
 			runs[transaction] = append(runs[transaction], msg.UUID)
 			mu.Unlock()
+
 			out := message.NewMessage("re "+msg.UUID, nil)
 			if msg.UUID == "m25" {
 				out.UUID = ""
@@ -157,8 +174,8 @@ func TestA5_A21_RefusedOutputIsItsMessagesFault(t *testing.T) {
 // A4, A21: a retry from the inbox runs in a separate transaction, even after a restart.
 func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, pauses(time.Hour, time.Hour), func(c *router.Config) { c.Retry.Aside = router.On })
-		free := make(chan bool)
+		b := newBench(t, withPauses(time.Hour, time.Hour), func(c *router.Config) { c.Retry.Aside = router.On })
+		free := make(chan struct{})
 		handler := func(msg *message.Message) error {
 			if msg.UUID == "first" {
 				<-free
@@ -173,7 +190,8 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			r, err := router.New(b.cfg, b.log)
 			require.NoError(t, err)
 			in = make(chan *message.Message)
-			r.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 100}), handler)
+			subscriber := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 100})
+			r.AddConsumerHandler("h", "in", subscriber, handler)
 
 			return in, testutil.Run(t, r)
 		}
@@ -197,7 +215,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 		close(free)
 
 		for _, msg := range sent {
-			testutil.Receive(t, "the ack", msg.Acked())
+			testutil.Receive(t, "the message's ack", msg.Acked())
 		}
 
 		stop()

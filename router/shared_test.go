@@ -3,7 +3,6 @@ package router_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -23,13 +22,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// atOnce inserts the inbox rows of a shared transaction before any handler runs, like the Postgres store.
-type atOnce struct{ *inboxstore.Memory }
+// bulkInsertInbox inserts the inbox rows of a shared transaction before any handler runs, like the Postgres store.
+type bulkInsertInbox struct{ *inboxstore.Memory }
 
-func (a atOnce) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, func(context.Context) error, error) {
+func (a bulkInsertInbox) TryBeginShared(
+	ctx context.Context,
+	keys []inbox.Key,
+) ([]inbox.Outcome, func(context.Context) error, error) {
 	outcomes, err := a.TryBeginBatch(ctx, keys)
 	return outcomes, func(context.Context) error { return nil }, err
 }
@@ -37,7 +38,7 @@ func (a atOnce) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbox.O
 func TestA3_A21_C12_HandlerWhoseMessagesShareTransactions(t *testing.T) {
 	t.Run("rows one by one", func(t *testing.T) { messagesShare(t, func(*router.Config) {}) })
 	t.Run("rows at once", func(t *testing.T) {
-		messagesShare(t, func(c *router.Config) { c.Inbox = atOnce{c.Inbox.(*inboxstore.Memory)} })
+		messagesShare(t, func(c *router.Config) { c.Inbox = bulkInsertInbox{c.Inbox.(*inboxstore.Memory)} })
 	})
 }
 
@@ -49,14 +50,17 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 	t.Cleanup(func() { otel.SetTextMapPropagator(before) })
 
 	synctest.Test(t, func(t *testing.T) { // synctest.Wait detects when all messages are queued
-		b := newBench(t, pauses(time.Hour), change)
+		b := newBench(t, withPauses(time.Hour), change)
 		in := make(chan *message.Message)
-		free := make(chan bool)
+		free := make(chan struct{})
 
 		traceOf := func(id string) trace.TraceID { return trace.TraceID{id[0]} }
 		b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
-				span := trace.NewSpanContext(trace.SpanContextConfig{TraceID: traceOf(msg.UUID), SpanID: trace.SpanID{1}})
+				span := trace.NewSpanContext(trace.SpanContextConfig{
+					TraceID: traceOf(msg.UUID),
+					SpanID:  trace.SpanID{1},
+				})
 				msg.SetContext(trace.ContextWithSpanContext(msg.Context(), span))
 				return next(msg)
 			}
@@ -90,6 +94,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 
 		out, err := b.broker.Subscribe(t.Context(), "out")
 		require.NoError(t, err)
+
 		stop := testutil.Run(t, b)
 
 		var sent []*message.Message
@@ -102,7 +107,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 
 		close(free)
 		for _, msg := range sent {
-			testutil.Receive(t, "the ack", msg.Acked())
+			testutil.Receive(t, "the message's ack", msg.Acked())
 		}
 
 		got := map[string]string{}
@@ -120,6 +125,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 		}
 
 		assert.Equal(t, want, got)
+
 		ordered, err := b.outbox.List(t.Context(), outboxstore.Filter{OrderingKey: "customer 7"})
 		require.NoError(t, err)
 		assert.Len(t, ordered, 1)
@@ -133,8 +139,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 		assert.True(t, b.handled(t, "h", "c"))
 		assert.False(t, b.handled(t, "h", "wrong"))
 
-		stored, err := b.inbox.Stored(t.Context(), "h")
-		require.NoError(t, err)
+		stored := b.storedCounts(t, "h")
 		assert.EqualValues(t, 1, stored.Waiting)
 	})
 }
@@ -145,19 +150,21 @@ func TestA14_FaultsOfBatch(t *testing.T) {
 		"Batch must be between 1 and 1000, got 1001": {Batch: 1001},
 		"Batch must be between 1 and 1000, got -1":   {Batch: -1},
 		"Batch cannot be used in leased mode":        {Batch: 2, Mode: router.Leased},
-		"Joiner and Batch cannot be combined":        {Batch: 2, Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }},
+		"Joiner and Batch cannot be combined":        {Batch: 2, Joiner: noTransaction},
 		"BatchConfig.MaxMessages":                    {Batch: 2},
 		"Retry.CountBeforeStart and Batch":           {Batch: 2, Retry: router.Retry{CountBeforeStart: true}},
 	} {
-		b := newBench(t)
-		subscriber := router.Configure(b.subscriber(), cfg)
-		if strings.HasPrefix(text, "BatchConfig") {
-			b.AddBatchHandler("h", "in", subscriber, router.BatchConfig{}, func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil })
-		} else {
-			b.AddConsumerHandler("h", "in", subscriber, nothing)
-		}
+		t.Run(text, func(t *testing.T) {
+			b := newBench(t)
+			subscriber := router.Configure(b.subscriber(), cfg)
+			if strings.HasPrefix(text, "BatchConfig") {
+				b.AddBatchHandler("h", "in", subscriber, router.BatchConfig{}, ignoreBatch)
+			} else {
+				b.AddConsumerHandler("h", "in", subscriber, doNothing)
+			}
 
-		require.ErrorContains(t, b.Run(t.Context()), text, fmt.Sprint(cfg))
+			require.ErrorContains(t, b.Run(t.Context()), text)
+		})
 	}
 }
 
@@ -167,17 +174,18 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 	b := newBench(t)
 	in := make(chan *message.Message)
 
-	entered := make(chan bool, 10)
+	entered := make(chan struct{}, 10)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			entered <- true
+			entered <- struct{}{}
 			return next(msg)
 		}
 	})
 
-	free := make(chan bool)
+	free := make(chan struct{})
 	again := make(chan struct{})
-	b.AddConsumerHandler("h", "in", router.Configure(knowing{in}, router.SubscriberConfig{Batch: 10}), func(msg *message.Message) error {
+	subscriber := router.Configure(redeliveryAware{in}, router.SubscriberConfig{Batch: 10})
+	b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
 		switch msg.UUID {
 		case "first":
 			<-free
@@ -187,32 +195,38 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 		return nil
 	})
 
-	stop := testutil.Run(t, b)
+	testutil.Run(t, b)
 	first := message.NewMessage("first", []byte("{}"))
 	other := message.NewMessage("again", []byte("{}"))
 	other.Metadata.Set("again", "yes")
+
 	in <- first
 	testutil.Receive(t, "a message in the middleware", entered)
+
+	// The redelivery finishes although the first message is still being handled.
 	in <- other
-	testutil.Receive(t, "the run of the redelivery", again) // although the first one is still being handled
+	testutil.Receive(t, "the run of the redelivery", again)
 	testutil.Receive(t, "the redelivery's ack", other.Acked())
+
 	close(free)
 	testutil.Receive(t, "the first message's ack", first.Acked())
-	stop()
 }
 
 // Startup logs the handlers that could benefit from shared transactions and have not set Batch.
 func TestStartSaysWhoseMessagesCouldShare(t *testing.T) {
 	b := newBench(t)
-	parallel := func() message.Subscriber { return router.Parallel(b.subscriber(), 2) }
-	b.AddConsumerHandler("could", "in", parallel(), nothing)
-	b.AddConsumerHandler("could, too", "in", router.Configure(parallel(), router.SubscriberConfig{Consumer: "could2"}), nothing)
-	b.AddConsumerHandler("decided", "in", router.Configure(parallel(), router.SubscriberConfig{Batch: 1}), nothing)
-	b.AddConsumerHandler("does", "in", router.Configure(parallel(), router.SubscriberConfig{Batch: 2}), nothing)
-	b.AddConsumerHandler("leased", "in", router.Configure(parallel(), router.SubscriberConfig{Mode: router.Leased}), nothing)
-	b.AddConsumerHandler("one by one", "in", b.subscriber(), nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	parallel := func(cfg router.SubscriberConfig) message.Subscriber {
+		return router.Configure(router.Parallel(b.subscriber(), 2), cfg)
+	}
+	b.AddConsumerHandler("could", "in", router.Parallel(b.subscriber(), 2), doNothing)
+	b.AddConsumerHandler("could, too", "in", parallel(router.SubscriberConfig{Consumer: "could2"}), doNothing)
+	b.AddConsumerHandler("decided", "in", parallel(router.SubscriberConfig{Batch: 1}), doNothing)
+	b.AddConsumerHandler("does", "in", parallel(router.SubscriberConfig{Batch: 2}), doNothing)
+	b.AddConsumerHandler("leased", "in", parallel(router.SubscriberConfig{Mode: router.Leased}), doNothing)
+	b.AddConsumerHandler("one by one", "in", b.subscriber(), doNothing)
+
+	b.requireStartup(t)
+
 	require.Equal(t, 1, b.log.Count("debug", "Messages could share transactions"))
 	require.True(t, b.log.Has("debug", "Messages could share transactions", "consumers=could, could2"), b.log)
 }

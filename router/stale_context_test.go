@@ -16,10 +16,9 @@ import (
 
 // Watermill's Retry calls the handler again with the context that Timeout has canceled.
 func TestB6_RetryMiddlewareAroundTimeoutCountsTheFailure(t *testing.T) {
-	fail := func(*message.Message) error { return errPlanned }
 	consume := func(cfg router.SubscriberConfig) func(*routertest.Harness) {
 		return func(h *routertest.Harness) {
-			h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, cfg), fail)
+			h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, cfg), alwaysFail)
 		}
 	}
 
@@ -28,17 +27,22 @@ func TestB6_RetryMiddlewareAroundTimeoutCountsTheFailure(t *testing.T) {
 		"shared":        consume(router.SubscriberConfig{Batch: 10}),
 		"leased":        consume(router.SubscriberConfig{Mode: router.Leased}),
 		"batch": func(h *routertest.Harness) {
-			h.Router.AddBatchHandler("h", "in", h.Subscriber, router.BatchConfig{}, func(context.Context, []*message.Message) ([]*message.Message, error) {
-				return nil, errPlanned
-			})
+			h.Router.AddBatchHandler("h", "in", h.Subscriber, router.BatchConfig{},
+				func(context.Context, []*message.Message) ([]*message.Message, error) {
+					return nil, errPlanned
+				})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := routertest.New(t, router.Config{Service: "shop", Retry: router.Retry{Pauses: []time.Duration{time.Second}}})
+			h := routertest.New(t, router.Config{
+				Service: "shop",
+				Retry:   router.Retry{Pauses: []time.Duration{time.Second}},
+			})
 
 			// A message that was processed before Service was set enables the lookup of the former name.
 			_, err := h.DB.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('h', 'old')`)
 			require.NoError(t, err)
+
 			h.Router.AddMiddleware(wm.Retry{MaxRetries: 1}.Middleware, wm.Timeout(time.Minute))
 			add(h)
 

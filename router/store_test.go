@@ -29,7 +29,7 @@ func (s tracedStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome
 	return s.Inbox.TryBegin(ctx, key)
 }
 
-// unwrappingStore declares that it does not.
+// unwrappingStore declares that it does not change keys.
 type unwrappingStore struct{ tracedStore }
 
 func (s unwrappingStore) Unwrap() router.Inbox { return s.Inbox }
@@ -41,6 +41,7 @@ func (s *encryptingStore) Bury(ctx context.Context, dead inbox.Dead) error {
 	return s.Inbox.Bury(ctx, dead)
 }
 
+// genericStore is like encryptingStore, with a type parameter.
 type genericStore[T any] struct{ router.Inbox }
 
 func (s genericStore[T]) Bury(ctx context.Context, dead inbox.Dead) error {
@@ -64,14 +65,22 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 			var b *bench
 			for _, service := range []string{"", "shop"} {
 				b = newBench(t, func(c *router.Config) {
-					*c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service, Accepted: inboxstore.SubscriberConfig{Consumer: "ignored"}}
+					*c = router.Config{
+						Inbox:    wrap(inboxstore.New(work)),
+						Service:  service,
+						Accepted: inboxstore.SubscriberConfig{Consumer: "ignored"},
+					}
 				})
 				in := make(chan *message.Message)
 				msg := message.NewMessage("m", nil)
-				b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(*message.Message) error { runs++; return nil })
+				b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(*message.Message) error {
+					runs++
+					return nil
+				})
+
 				stop := testutil.Run(t, b)
 				in <- msg
-				testutil.Receive(t, "the ack", msg.Acked())
+				testutil.Receive(t, "the message's ack", msg.Acked())
 				stop()
 			}
 
@@ -90,6 +99,7 @@ func TestA22_ChainWarnsOfAnOpaqueStore(t *testing.T) {
 		Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Minute}},
 	})
 	require.NoError(t, err)
+
 	assert.True(t, log.Has("error", "WARNING: the inbox store cannot store failed messages", "Unwrap"), log)
 }
 
@@ -109,11 +119,22 @@ func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
 	custom := dialect.SQLite
 	custom.SQL = withoutRetries{custom.SQL}
 
-	for warnings, d := range []dialect.Dialect{dialect.SQLite, custom} {
-		b := newBench(t, func(c *router.Config) { *c = router.Config{Inbox: inboxstore.New(uow.New(uow.SQLX(db), d))} })
-		b.AddConsumerHandler("h", "in", &partitioned{name: "nats.Subscriber"}, nothing)
-		stop := testutil.Run(t, b)
-		stop()
-		assert.Equal(t, warnings, b.log.Count("error", "WARNING: the dialect cannot store failed messages", "retry.sql"), b.log)
+	for name, c := range map[string]struct {
+		dialect  dialect.Dialect
+		warnings int
+	}{
+		"with retry.sql":    {dialect: dialect.SQLite},
+		"without retry.sql": {dialect: custom, warnings: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := inboxstore.New(uow.New(uow.SQLX(db), c.dialect))
+			b := newBench(t, func(cfg *router.Config) { *cfg = router.Config{Inbox: store} })
+			b.AddConsumerHandler("h", "in", &partitionedBroker{name: "nats.Subscriber"}, doNothing)
+
+			b.requireStartup(t)
+
+			warnings := b.log.Count("error", "WARNING: the dialect cannot store failed messages", "retry.sql")
+			assert.Equal(t, c.warnings, warnings, b.log)
+		})
 	}
 }

@@ -41,7 +41,9 @@ func TestA27_StrictStartsWithoutEvidence(t *testing.T) {
 				})
 				c.prepare(b)
 				b.AddHandler("billing", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
+
 				b.requireStartup(t)
+
 				return b
 			}
 
@@ -56,10 +58,10 @@ func TestA27_StrictStartsWithoutEvidence(t *testing.T) {
 	}
 }
 
-// unclosed wraps a publisher that has no connection to close.
-type unclosed struct{ message.Publisher }
+// unclosedPublisher wraps a publisher that has no connection to close.
+type unclosedPublisher struct{ message.Publisher }
 
-func (unclosed) Close() error { return nil }
+func (unclosedPublisher) Close() error { return nil }
 
 func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 	const url = "amqp://127.0.0.1:1/"
@@ -69,6 +71,7 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 			change(&cfg)
 		}
 		p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
+
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, p.Close()) })
 		return p
@@ -78,37 +81,64 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 		cfg.Publish.ConfirmDelivery = true
 		p, err := amqp.NewPublisherWithConnection(cfg, nil, &amqp.ConnectionWrapper{})
 		require.NoError(t, err)
-		return unclosed{p}
+		return unclosedPublisher{p}
 	}
 
 	other := func(string) string { return "other" }
 	goChannel := func() message.Publisher { return gochannel.NewGoChannel(gochannel.Config{}, nil) }
 	for name, c := range map[string]struct {
 		routed, own message.Publisher
-		differs     bool
+		differs     bool // so that Strict rejects the handler
 	}{
-		"same configuration": {rabbit(nil), rabbit(nil), false},
-		"unrelated setting":  {rabbit(nil), rabbit(func(c *amqp.Config) { c.Queue.GenerateName = other }), false},
-		"wrapped route":      {incomparablePublisher{Publisher: rabbit(nil)}, rabbit(nil), false},
-		"same custom type":   {&fake.Publisher{}, &fake.Publisher{}, false},
-		"address":            {rabbit(nil), rabbit(func(c *amqp.Config) { c.Connection.AmqpURI += "other" }), true},
-		"exchange":           {rabbit(nil), rabbit(func(c *amqp.Config) { c.Exchange.GenerateName = other }), true},
-		"routing key":        {rabbit(nil), rabbit(func(c *amqp.Config) { c.Publish.GenerateRoutingKey = other }), true},
-		"marshaler":          {rabbit(nil), rabbit(func(c *amqp.Config) { c.Marshaler = struct{ amqp.Marshaler }{c.Marshaler} }), true},
-		"watermill-amqp":     {theirs(amqp.NewDurableQueueConfig(url)), theirs(amqp.NewDurableQueueConfig(url)), false},
-		"other topology":     {theirs(amqp.NewDurableQueueConfig(url)), theirs(amqp.NewDurablePubSubConfig(url, nil)), true},
-		"type":               {rabbit(nil), &fake.Publisher{}, true},
-		"additional wrapper": {rabbit(nil), incomparablePublisher{Publisher: rabbit(nil)}, true},
-		"another GoChannel":  {goChannel(), goChannel(), true},
+		"same configuration": {routed: rabbit(nil), own: rabbit(nil)},
+		"unrelated setting":  {routed: rabbit(nil), own: rabbit(func(c *amqp.Config) { c.Queue.GenerateName = other })},
+		"wrapped route":      {routed: incomparablePublisher{Publisher: rabbit(nil)}, own: rabbit(nil)},
+		"same custom type":   {routed: &fake.Publisher{}, own: &fake.Publisher{}},
+		"address": {
+			routed:  rabbit(nil),
+			own:     rabbit(func(c *amqp.Config) { c.Connection.AmqpURI += "other" }),
+			differs: true,
+		},
+		"exchange": {
+			routed:  rabbit(nil),
+			own:     rabbit(func(c *amqp.Config) { c.Exchange.GenerateName = other }),
+			differs: true,
+		},
+		"routing key": {
+			routed:  rabbit(nil),
+			own:     rabbit(func(c *amqp.Config) { c.Publish.GenerateRoutingKey = other }),
+			differs: true,
+		},
+		"marshaler": {
+			routed:  rabbit(nil),
+			own:     rabbit(func(c *amqp.Config) { c.Marshaler = struct{ amqp.Marshaler }{c.Marshaler} }),
+			differs: true,
+		},
+		"watermill-amqp": {
+			routed: theirs(amqp.NewDurableQueueConfig(url)),
+			own:    theirs(amqp.NewDurableQueueConfig(url)),
+		},
+		"other topology": {
+			routed:  theirs(amqp.NewDurableQueueConfig(url)),
+			own:     theirs(amqp.NewDurablePubSubConfig(url, nil)),
+			differs: true,
+		},
+		"type":               {routed: rabbit(nil), own: &fake.Publisher{}, differs: true},
+		"additional wrapper": {routed: rabbit(nil), own: incomparablePublisher{Publisher: rabbit(nil)}, differs: true},
+		"another GoChannel":  {routed: goChannel(), own: goChannel(), differs: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t, strict(), func(cfg *router.Config) { cfg.Routes = []router.Route{routeTo(c.routed, "out")} })
+			b := newBench(t, strict(), func(cfg *router.Config) {
+				cfg.Routes = []router.Route{routeTo(c.routed, "out")}
+			})
 			b.AddHandler("billing", "in", b.subscriber(), "out", c.own, message.PassthroughHandler)
 			if c.differs {
 				require.ErrorContains(t, b.failedStartup(t), "handler_publisher_unused")
 				return
 			}
+
 			b.requireStartup(t)
+
 			require.True(t, b.log.Has("error", "event=handler_publisher_unused"), b.log)
 		})
 	}
@@ -125,12 +155,21 @@ func TestA27_StrictComparesRabbitMQPublisherSettings(t *testing.T) {
 		routed, own func(*config)
 		native      bool // watermill-amqp lacks the setting
 	}{
-		"virtual host":          {routed: standard, own: vhost},
-		"delivery mode":         {routed: marshaler(amqp.DefaultMarshaler{NotPersistentDeliveryMode: true}), own: standard},
-		"ID header":             {routed: standard, own: marshaler(amqp.DefaultMarshaler{MessageUUIDHeaderKey: "id"})},
-		"ID property":           {routed: marshaler(amqp.DefaultMarshaler{PostprocessPublishing: postprocess}), own: marshaler(amqp.CorrelatingMarshaler{})},
-		"correlated, transient": {routed: marshaler(amqp.CorrelatingMarshaler{NotPersistentDeliveryMode: true}), own: marshaler(amqp.CorrelatingMarshaler{})},
-		"unroutable":            {routed: func(c *config) { c.AllowUnroutable = true }, own: standard, native: true},
+		"virtual host": {routed: standard, own: vhost},
+		"delivery mode": {
+			routed: marshaler(amqp.DefaultMarshaler{NotPersistentDeliveryMode: true}),
+			own:    standard,
+		},
+		"ID header": {routed: standard, own: marshaler(amqp.DefaultMarshaler{MessageUUIDHeaderKey: "id"})},
+		"ID property": {
+			routed: marshaler(amqp.DefaultMarshaler{PostprocessPublishing: postprocess}),
+			own:    marshaler(amqp.CorrelatingMarshaler{}),
+		},
+		"correlated, transient": {
+			routed: marshaler(amqp.CorrelatingMarshaler{NotPersistentDeliveryMode: true}),
+			own:    marshaler(amqp.CorrelatingMarshaler{}),
+		},
+		"unroutable": {routed: func(c *config) { c.AllowUnroutable = true }, own: standard, native: true},
 	} {
 		for _, native := range slices.Compact([]bool{true, c.native}) {
 			t.Run(name, func(t *testing.T) {
@@ -148,11 +187,13 @@ func TestA27_StrictComparesRabbitMQPublisherSettings(t *testing.T) {
 					}
 					require.NoError(t, err)
 
-					return unclosed{p}
+					return unclosedPublisher{p}
 				}
 
 				prepare := func(own func(*config)) *bench {
-					b := newBench(t, strict(), func(cfg *router.Config) { cfg.Routes = []router.Route{routeTo(open(c.routed), "out")} })
+					b := newBench(t, strict(), func(cfg *router.Config) {
+						cfg.Routes = []router.Route{routeTo(open(c.routed), "out")}
+					})
 					b.AddHandler("billing", "in", b.subscriber(), "out", open(own), message.PassthroughHandler)
 					return b
 				}

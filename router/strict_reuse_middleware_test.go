@@ -1,7 +1,6 @@
 package router_test
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -31,7 +30,9 @@ func idFromOrder(next message.HandlerFunc) message.HandlerFunc {
 }
 
 func newIDChangingService(t *testing.T) *reuseService {
-	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.AcceptWarnings = append(c.AcceptWarnings, changesID) })
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) {
+		c.AcceptWarnings = append(c.AcceptWarnings, changesID)
+	})
 	s.inner = []message.HandlerMiddleware{idFromOrder}
 	s.restart()
 	return s
@@ -40,29 +41,26 @@ func newIDChangingService(t *testing.T) *reuseService {
 func TestStrictSkipsAnEditedDuplicateWithAChangedID(t *testing.T) {
 	s := newIDChangingService(t)
 	s.middlewareFails.Store(true)
-	s.send("a", "1")
-	s.send("b", "2")
-
-	for range 3 {
-		s.retryFirst()
-	}
+	s.send(reusedMessage{payload: "a", order: "1"})
+	s.send(reusedMessage{payload: "b", order: "2"})
+	s.exhaustRetries()
 
 	s.middlewareFails.Store(false)
 	second := s.requireDead(2)[1].Seq
-	s.send("b", "2")
+	s.send(reusedMessage{payload: "b", order: "2"})
 	require.Equal(t, "b2", testutil.Receive(t, "a handled message", s.handled))
 
-	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
-		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
-	}, second)
+	s.edit(second, "c")
 	s.requireDead(1)
 }
 
 func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
 	s := newIDChangingService(t)
-	s.send("a", "1")
+	s.send(reusedMessage{payload: "a", order: "1"})
+
 	s.middlewareFails.Store(true)
-	s.send("b", "2")
+	s.send(reusedMessage{payload: "b", order: "2"})
+
 	waiting, err := s.store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 
@@ -71,7 +69,7 @@ func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
 	_, err = s.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
 	require.NoError(t, err)
 
-	s.send("b", "2")
+	s.send(reusedMessage{payload: "b", order: "2"})
 	s.requireDead(0)
 }
 
@@ -82,8 +80,13 @@ func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 		b := newBench(t, strict(changesID))
 		source := make(fake.Subscriber)
 		release := make(chan struct{})
-		cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
-		b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), nothing).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		cfg := router.SubscriberConfig{
+			Ordered: router.Off,
+			Retry:   router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}},
+		}
+
+		h := b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), doNothing)
+		h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				switch string(msg.Payload) {
 				case "failing":
@@ -117,8 +120,7 @@ func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 
 		close(release)
 		require.NoError(t, b.Close())
-		dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
+		dead := b.listDead(t)
 		require.Empty(t, dead)
 	})
 }

@@ -37,12 +37,15 @@ type reuseService struct {
 }
 
 func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*router.Config)) *reuseService {
-	db, store, tables := strictTables(t)
+	db, store, tables := newSQLiteInbox(t)
 	s := &reuseService{t: t, db: db, store: store, handled: make(chan string, 10)}
 	cfg.Ordered = router.Off
 	cfg.Retry.Pauses = []time.Duration{time.Hour}
 	cfg.Retry.MaxAttempts = 2
-	cfg.OnDead = func(context.Context, inbox.Dead) error { s.hooks.Add(1); return nil }
+	cfg.OnDead = func(context.Context, inbox.Dead) error {
+		s.hooks.Add(1)
+		return nil
+	}
 
 	s.restart = func() {
 		if s.bench != nil {
@@ -95,26 +98,46 @@ func (s *reuseService) track(msg *message.Message) {
 	}()
 }
 
-func (s *reuseService) send(payload, order string) {
-	msg := message.NewMessage("id", []byte(payload))
-	msg.Metadata.Set("order", order)
+// reusedMessage is a message with the ID "id". order is its header "order".
+type reusedMessage struct{ payload, order string }
+
+// send delivers a message, and waits for its ack.
+func (s *reuseService) send(m reusedMessage) {
+	msg := message.NewMessage("id", []byte(m.payload))
+	msg.Metadata.Set("order", m.order)
 	s.source <- msg
-	testutil.Receive(s.t, "the ack", msg.Acked())
+	testutil.Receive(s.t, "the message's ack", msg.Acked())
 }
 
 // sendDead sends a message that fails both of its attempts.
-func (s *reuseService) sendDead(payload, order string) {
+func (s *reuseService) sendDead(m reusedMessage) {
 	s.handlerFails.Store(true)
 	defer s.handlerFails.Store(false)
-	s.send(payload, order)
+	s.send(m)
 	s.retryFirst()
 }
 
+// retryFirst retries the first waiting message now.
 func (s *reuseService) retryFirst() {
 	waiting, err := s.store.ListWaiting(s.t.Context(), inboxstore.DeadFilter{})
 	require.NoError(s.t, err)
 	require.NotEmpty(s.t, waiting)
+
 	s.apply(s.store.RetryNow, waiting[0].Seq)
+}
+
+// exhaustRetries runs the three retries after which two failing messages are both dead.
+func (s *reuseService) exhaustRetries() {
+	for range 3 {
+		s.retryFirst()
+	}
+}
+
+// edit replaces the payload of a dead message, as an operator would.
+func (s *reuseService) edit(seq int64, payload string) {
+	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
+		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte(payload), By: "operator"})
+	}, seq)
 }
 
 // apply runs an operator's command, and waits until no message is due or being delivered.
@@ -136,6 +159,7 @@ func (s *reuseService) apply(command func(context.Context, ...int64) (inboxstore
 	})
 }
 
+// requireDead checks the number of dead messages, and returns them.
 func (s *reuseService) requireDead(n int) []inboxstore.DeadRow {
 	dead, err := s.store.ListDead(s.t.Context(), inboxstore.DeadFilter{})
 	require.NoError(s.t, err)

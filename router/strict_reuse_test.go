@@ -21,8 +21,9 @@ import (
 
 func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Strict = false })
-	s.sendDead("a", "")
-	s.send("b", "")
+
+	s.sendDead(reusedMessage{payload: "a"})
+	s.send(reusedMessage{payload: "b"})
 	require.Equal(t, "b", testutil.Receive(t, "a handled message", s.handled))
 	require.Equal(t, 1, s.log.Count("error", "event=message_id_reused"), s.log)
 }
@@ -30,17 +31,28 @@ func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
 func TestStrictKeepsASupersededMessage(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg    router.SubscriberConfig
-		second string
+		second string // the payload of the second message; the first has "a"
 	}{
-		"payloads":         {second: "b"},
-		"custom ID":        {router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}, "b"},
-		"ordering key":     {router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "account" }}, "b"},
-		"idempotency keys": {router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (_, key string) { return "", msg.Metadata["order"] }}, "a"},
+		"payloads": {second: "b"},
+		"custom ID": {
+			cfg:    router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }},
+			second: "b",
+		},
+		"ordering key": {
+			cfg:    router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "account" }},
+			second: "b",
+		},
+		"idempotency keys": {
+			cfg: router.SubscriberConfig{
+				IdempotencyKey: func(msg *message.Message) (_, key string) { return "", msg.Metadata["order"] },
+			},
+			second: "a",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newReuseService(t, c.cfg)
-			s.sendDead("a", "1")
-			s.send(c.second, "2")
+			s.sendDead(reusedMessage{payload: "a", order: "1"})
+			s.send(reusedMessage{payload: c.second, order: "2"})
 			require.Equal(t, c.second+"2", testutil.Receive(t, "a handled message", s.handled))
 			require.Contains(t, s.requireDead(1)[0].LastError, "message_id_reused")
 
@@ -53,7 +65,7 @@ func TestStrictKeepsASupersededMessage(t *testing.T) {
 			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 			require.Equal(t, "a1", testutil.Receive(t, "a handled message", s.handled))
 
-			s.send("a", "1")
+			s.send(reusedMessage{payload: "a", order: "1"})
 			s.requireDead(0)
 			require.Empty(t, s.handled)
 			require.EqualValues(t, 1, s.hooks.Load())
@@ -63,54 +75,60 @@ func TestStrictKeepsASupersededMessage(t *testing.T) {
 
 func TestStrictRunsTheRedeliveryOfTheFirstPayload(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
-	s.sendDead("a", "")
-	s.sendDead("b", "")
-	s.send("a", "")
+
+	s.sendDead(reusedMessage{payload: "a"})
+	s.sendDead(reusedMessage{payload: "b"})
+	s.send(reusedMessage{payload: "a"})
 	require.Equal(t, "a", testutil.Receive(t, "a handled message", s.handled))
+
 	s.requireDead(1)
 }
 
 func TestStrictKeepsTwoDeadPayloadsAcrossRestarts(t *testing.T) {
-	for first := range 2 {
-		s := newReuseService(t, router.SubscriberConfig{})
-		s.sendDead("a", "")
-		s.sendDead("b", "")
-		s.restart()
-		s.apply(s.store.ReplayDead, s.requireDead(2)[first].Seq)
-		s.restart()
+	for first, payload := range []string{"a", "b"} {
+		t.Run(payload+" is replayed first", func(t *testing.T) {
+			s := newReuseService(t, router.SubscriberConfig{})
+			s.sendDead(reusedMessage{payload: "a"})
+			s.sendDead(reusedMessage{payload: "b"})
 
-		for range 2 - first { // the first replay of "b" finds its ID processed
-			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-		}
+			s.restart()
+			s.apply(s.store.ReplayDead, s.requireDead(2)[first].Seq)
 
-		require.ElementsMatch(t, []string{"a", "b"}, []string{testutil.Receive(t, "a handled message", s.handled), testutil.Receive(t, "a handled message", s.handled)})
+			s.restart()
+			for range 2 - first { // the first replay of "b" finds its ID processed
+				s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+			}
+
+			require.ElementsMatch(t, []string{"a", "b"}, []string{
+				testutil.Receive(t, "a handled message", s.handled),
+				testutil.Receive(t, "a handled message", s.handled),
+			})
+		})
 	}
 }
 
 func TestStrictKeepsAnEditedSecondPayload(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
 	s.middlewareFails.Store(true)
-	s.send("a", "")
-	s.send("b", "")
-
-	for range 3 {
-		s.retryFirst()
-	}
+	s.send(reusedMessage{payload: "a"})
+	s.send(reusedMessage{payload: "b"})
+	s.exhaustRetries()
 
 	s.middlewareFails.Store(false)
 	s.apply(s.store.ReplayDead, s.requireDead(2)[0].Seq)
-	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
-		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
-	}, s.requireDead(1)[0].Seq)
-
+	s.edit(s.requireDead(1)[0].Seq, "c")
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-	require.Equal(t, []string{"a", "c"}, []string{testutil.Receive(t, "a handled message", s.handled), testutil.Receive(t, "a handled message", s.handled)})
+
+	require.Equal(t, "a", testutil.Receive(t, "a handled message", s.handled))
+	require.Equal(t, "c", testutil.Receive(t, "a handled message", s.handled))
 }
 
 func TestDeadPayloadsWithOneIdempotencyKeyAreNoReuse(t *testing.T) {
-	s := newReuseService(t, router.SubscriberConfig{IdempotencyKey: func(*message.Message) (_, key string) { return "", "order" }})
-	s.sendDead("a", "")
-	s.sendDead("b", "")
+	s := newReuseService(t,
+		router.SubscriberConfig{IdempotencyKey: func(*message.Message) (_, key string) { return "", "order" }})
+	s.sendDead(reusedMessage{payload: "a"})
+	s.sendDead(reusedMessage{payload: "b"})
+
 	s.restart()
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 	require.Equal(t, "b", testutil.Receive(t, "a handled message", s.handled))
@@ -127,7 +145,7 @@ func TestRetryWithoutItsTransportTenantIsNoReuse(t *testing.T) {
 	send := func() {
 		msg := message.NewMessageWithContext(context.WithValue(t.Context(), tenantKey{}, "acme"), "id", nil)
 		s.source <- msg
-		testutil.Receive(t, "the ack", msg.Acked())
+		testutil.Receive(t, "the message's ack", msg.Acked())
 	}
 
 	s.handlerFails.Store(true)
@@ -143,8 +161,9 @@ func TestRetryWithoutItsTransportTenantIsNoReuse(t *testing.T) {
 func TestStrictSkipsASecondRowWithTheSamePayload(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
 	s.middlewareFails.Store(true)
-	s.send("a", "1")
-	s.send("a", "2")
+	s.send(reusedMessage{payload: "a", order: "1"})
+	s.send(reusedMessage{payload: "a", order: "2"})
+
 	s.middlewareFails.Store(false)
 	s.retryFirst()
 	s.restart()
@@ -156,23 +175,25 @@ func TestStrictSkipsASecondRowWithTheSamePayload(t *testing.T) {
 
 func TestStrictStoresAReusedIDThatFailsInAMiddleware(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
-	s.send("a", "")
+	s.send(reusedMessage{payload: "a"})
+
 	s.middlewareFails.Store(true)
-	s.send("b", "")
+	s.send(reusedMessage{payload: "b"})
 	s.requireDead(1)
 }
 
 func TestStrictKeepsASupersededMessageInMemory(t *testing.T) {
 	b := newBench(t, strict(), withInbox)
-	broker, publish := oneID(t)
+	broker, publish := newSameIDBroker(t)
 	b.AddConsumerHandler("billing", "a", broker, failBroken)
+
 	testutil.Run(t, b)
 	publish("broken", "valid")
-	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
+	dead := b.listDead(t)
 	require.Len(t, dead, 1)
 }
 
+// failBroken fails permanently if the payload is "broken".
 func failBroken(msg *message.Message) error {
 	if string(msg.Payload) == "broken" {
 		return middleware.Permanent(errors.New("broken"))
@@ -183,35 +204,39 @@ func failBroken(msg *message.Message) error {
 // Both deliveries start before either has failed.
 func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 	for _, order := range [][]string{{"broken", "valid"}, {"valid", "broken"}} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t, strict())
-			source := make(fake.Subscriber)
-			release := map[string]chan struct{}{"broken": make(chan struct{}), "valid": make(chan struct{})}
-			b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), failBroken).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-				return func(msg *message.Message) ([]*message.Message, error) {
-					if string(msg.Payload) == "valid" {
-						<-release["valid"]
+		t.Run(order[0]+" first", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t, strict())
+				source := make(fake.Subscriber)
+				release := map[string]chan struct{}{"broken": make(chan struct{}), "valid": make(chan struct{})}
+
+				subscriber := router.Configure(source, router.SubscriberConfig{Ordered: router.Off})
+				h := b.AddConsumerHandler("billing", "a", subscriber, failBroken)
+				h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						if string(msg.Payload) == "valid" {
+							<-release["valid"]
+						}
+						defer func() { <-release[string(msg.Payload)] }()
+						return next(msg)
 					}
-					defer func() { <-release[string(msg.Payload)] }()
-					return next(msg)
+				})
+
+				testutil.Run(t, b)
+				for _, payload := range order {
+					source <- message.NewMessage("id", []byte(payload))
+					synctest.Wait()
 				}
+
+				for _, payload := range order {
+					close(release[payload])
+					synctest.Wait()
+				}
+
+				require.NoError(t, b.Close())
+				dead := b.listDead(t)
+				require.Len(t, dead, 1, order)
 			})
-
-			testutil.Run(t, b)
-			for _, payload := range order {
-				source <- message.NewMessage("id", []byte(payload))
-				synctest.Wait()
-			}
-
-			for _, payload := range order {
-				close(release[payload])
-				synctest.Wait()
-			}
-
-			require.NoError(t, b.Close())
-			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-			require.NoError(t, err)
-			require.Len(t, dead, 1, order)
 		})
 	}
 }
@@ -219,10 +244,13 @@ func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 	for _, first := range []string{"broken", "retrying"} {
 		t.Run(first, func(t *testing.T) {
-			db, store, tables := strictTables(t)
+			db, store, tables := newSQLiteInbox(t)
 			b := newBench(t, strict(), tables)
 			source := make(fake.Subscriber)
-			cfg := router.SubscriberConfig{Ordered: router.Off, IdempotencyKey: func(*message.Message) (tenant, key string) { return "acme", "" }}
+			cfg := router.SubscriberConfig{
+				Ordered:        router.Off,
+				IdempotencyKey: func(*message.Message) (tenant, key string) { return "acme", "" },
+			}
 			cfg.Retry.Pauses = []time.Duration{time.Hour}
 
 			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), func(msg *message.Message) error {
@@ -238,11 +266,13 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 			for _, payload := range []string{first, "erase"} {
 				msg := message.NewMessage("id", []byte(payload))
 				source <- msg
-				testutil.Receive(t, "the ack", msg.Acked())
+				testutil.Receive(t, "the message's ack", msg.Acked())
 			}
 
 			var rows int
-			require.NoError(t, db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE payload = ?`, []byte(first)).Scan(&rows))
+			const countCopies = `SELECT count(*) FROM inbox_stored WHERE payload = ?`
+			require.NoError(t, db.QueryRow(countCopies, []byte(first)).Scan(&rows))
+
 			require.Zero(t, rows)
 		})
 	}
@@ -250,10 +280,12 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 
 func TestErasingAReusedIDLeavesNoCopy(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
-	s.sendDead("secret", "")
-	s.send("b", "")
+	s.sendDead(reusedMessage{payload: "secret"})
+	s.send(reusedMessage{payload: "b"})
+
 	var id string
-	require.NoError(t, s.db.QueryRow(`SELECT message_id FROM inbox_stored WHERE seq = ?`, s.requireDead(1)[0].Seq).Scan(&id))
+	const selectID = `SELECT message_id FROM inbox_stored WHERE seq = ?`
+	require.NoError(t, s.db.QueryRow(selectID, s.requireDead(1)[0].Seq).Scan(&id))
 	_, err := s.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
 	require.NoError(t, err)
 
@@ -265,12 +297,13 @@ func TestErasingAReusedIDLeavesNoCopy(t *testing.T) {
 func TestSupersededRetryCannotUndoADiscard(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
 	s.handlerFails.Store(true)
-	s.send("a", "")
+	s.send(reusedMessage{payload: "a"})
 	s.handlerFails.Store(false)
-	s.send("b", "")
-	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
-	var retries int
+	s.send(reusedMessage{payload: "b"})
 
+	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
+
+	var retries int
 	require.NoError(t, s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL`).Scan(&retries))
 	require.Zero(t, retries)
 }
@@ -292,14 +325,18 @@ func (f flakyFinder) Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding,
 
 func TestStrictKeepsAReusedIDAfterAFailedLookup(t *testing.T) {
 	failures := make(chan error, 1)
-	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Inbox = flakyFinder{c.Inbox.(*inboxstore.Store), failures} })
-	s.send("a", "")
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) {
+		c.Inbox = flakyFinder{Store: c.Inbox.(*inboxstore.Store), failures: failures}
+	})
+	s.send(reusedMessage{payload: "a"})
+
 	failures <- errors.New("connection reset")
-	s.send("b", "")
+	s.send(reusedMessage{payload: "b"})
+
 	s.handlerFails.Store(true)
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-
 	s.retryFirst()
+
 	s.requireDead(1)
 	require.Zero(t, s.hooks.Load())
 }
@@ -307,17 +344,12 @@ func TestStrictKeepsAReusedIDAfterAFailedLookup(t *testing.T) {
 func TestStrictSkipsTheDuplicateOfAnEditedMessage(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
 	s.middlewareFails.Store(true)
-	s.send("a", "1")
-	s.send("a", "2")
-
-	for range 3 {
-		s.retryFirst()
-	}
+	s.send(reusedMessage{payload: "a", order: "1"})
+	s.send(reusedMessage{payload: "a", order: "2"})
+	s.exhaustRetries()
 
 	s.middlewareFails.Store(false)
-	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
-		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("fixed"), By: "operator"})
-	}, s.requireDead(2)[1].Seq)
+	s.edit(s.requireDead(2)[1].Seq, "fixed")
 	require.Equal(t, "fixed2", testutil.Receive(t, "a handled message", s.handled))
 
 	require.NoError(t, s.Close())
@@ -326,7 +358,7 @@ func TestStrictSkipsTheDuplicateOfAnEditedMessage(t *testing.T) {
 
 func TestStrictDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {
 	b := newBench(t, strict(), withInbox)
-	broker, publish := oneID(t)
+	broker, publish := newSameIDBroker(t)
 	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {
 		if err := failBroken(msg); err != nil {
 			return err
@@ -337,7 +369,6 @@ func TestStrictDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {
 
 	testutil.Run(t, b)
 	publish("broken", "valid")
-	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
+	dead := b.listDead(t)
 	require.Empty(t, dead)
 }

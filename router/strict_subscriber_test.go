@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
+// accepting returns cfg with the warnings that the subscriber accepts.
 func accepting(cfg router.SubscriberConfig, events ...string) router.SubscriberConfig {
 	cfg.AcceptWarnings = events
 	return cfg
@@ -20,36 +21,46 @@ func accepting(cfg router.SubscriberConfig, events ...string) router.SubscriberC
 
 func TestA27_SubscriberAcceptsOnlyItsOwnWarning(t *testing.T) {
 	for event, cfg := range map[string]router.SubscriberConfig{
-		"inbox_off_for_broker":      withoutInbox,
-		"subscriber_discards_nacks": {Transport: transport.Properties{Nack: transport.NackDiscards, Ordering: transport.Unordered}},
+		"inbox_off_for_broker": withoutInbox,
+		"subscriber_discards_nacks": {
+			Transport: transport.Properties{Nack: transport.NackDiscards, Ordering: transport.Unordered},
+		},
 	} {
 		t.Run(event, func(t *testing.T) {
+			accepts := accepting(cfg, event)
 			prepare := func() *bench {
 				b := newBench(t, strict())
-				b.AddConsumerHandler("report", "a", router.Configure(b.subscriber(), accepting(cfg, event)), nothing)
-				b.Router.Router.AddNoPublisherHandler("embedded", "a", router.Configure(b.subscriber(), accepting(cfg, event)), nothing)
+				b.AddConsumerHandler("report", "a", router.Configure(b.subscriber(), accepts), doNothing)
+				subscriber := router.Configure(b.subscriber(), accepts)
+				b.Router.Router.AddNoPublisherHandler("embedded", "a", subscriber, doNothing)
 				return b
 			}
 
+			// At startup, only the handler that does not accept the warning is rejected.
 			b := prepare()
-			b.AddConsumerHandler("payment", "a", router.Configure(b.subscriber(), cfg), nothing)
+			b.AddConsumerHandler("payment", "a", router.Configure(b.subscriber(), cfg), doNothing)
 			err := b.failedStartup(t)
 			require.ErrorContains(t, err, event+` (consumer="payment"`)
 			require.ErrorContains(t, err, "SubscriberConfig.AcceptWarnings")
 			require.NotRegexp(t, `consumer="(report|embedded)"`, err.Error())
 
+			// The same holds for handlers that are added later.
 			b = prepare()
+
 			testutil.Run(t, b)
-			handled := make(chan bool, 1)
-			b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), accepting(cfg, event)), func(*message.Message) error { handled <- true; return nil })
+			handled := make(chan struct{}, 1)
+			b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), accepts), func(*message.Message) error {
+				handled <- struct{}{}
+				return nil
+			})
 			require.NoError(t, b.RunHandlers(t.Context()))
 			b.publish(t, "b", "1")
-
 			testutil.Receive(t, "a handled message", handled)
+
 			require.Equal(t, 3, b.log.Count("info", "event="+event, "accepted=true"), b.log)
 			require.False(t, b.log.Has("error"), b.log)
 
-			b.AddConsumerHandler("payment", "c", router.Configure(b.subscriber(), cfg), nothing)
+			b.AddConsumerHandler("payment", "c", router.Configure(b.subscriber(), cfg), doNothing)
 			require.ErrorContains(t, b.RunHandlers(t.Context()), event)
 		})
 	}
@@ -68,7 +79,10 @@ func TestSubscriberAcceptsAWarningAboutItsDeliveries(t *testing.T) {
 		t.Run(event, func(t *testing.T) {
 			b := newBench(t, strict("outbox_without_publisher"), func(c *router.Config) { c.Publisher = nil })
 			results := map[string]chan error{"accepts": make(chan error, 1), "payment": make(chan error, 1)}
-			for name, cfg := range map[string]router.SubscriberConfig{"accepts": {AcceptWarnings: []string{event}}, "payment": {}} {
+			for name, cfg := range map[string]router.SubscriberConfig{
+				"accepts": {AcceptWarnings: []string{event}},
+				"payment": {},
+			} {
 				record := func(next message.HandlerFunc) message.HandlerFunc {
 					return func(msg *message.Message) ([]*message.Message, error) {
 						produced, err := next(msg)
@@ -85,28 +99,37 @@ func TestSubscriberAcceptsAWarningAboutItsDeliveries(t *testing.T) {
 					topic = name
 				}
 
-				b.AddHandler(name, name, router.Configure(b.subscriber(), cfg), topic, nil, func(msg *message.Message) ([]*message.Message, error) {
-					return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
-				}).AddMiddleware(record, misbehave)
+				subscriber := router.Configure(b.subscriber(), cfg)
+				b.AddHandler(name, name, subscriber, topic, nil,
+					func(msg *message.Message) ([]*message.Message, error) {
+						return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
+					}).AddMiddleware(record, misbehave)
 			}
 
 			testutil.Run(t, b)
 			b.publish(t, "accepts", "1")
 			require.NoError(t, testutil.Receive(t, "the result of the delivery", results["accepts"]))
 			b.publish(t, "payment", "2")
-			require.ErrorContains(t, testutil.Receive(t, "the result of the delivery", results["payment"]), "Config.Strict rejects "+event)
+			require.ErrorContains(t, testutil.Receive(t, "the result of the delivery", results["payment"]),
+				"Config.Strict rejects "+event)
 		})
 	}
 }
 
 func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
-	_, store, tables := strictTables(t)
+	_, store, tables := newSQLiteInbox(t)
 	for _, consumer := range []string{"mail", "sms"} {
 		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			_, err := store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: "1"})
 			return err
 		}))
-		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "2", Topic: "a", Error: "failed", Attempts: 1}))
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+			Consumer:  consumer,
+			MessageID: "2",
+			Topic:     "a",
+			Error:     "failed",
+			Attempts:  1,
+		}))
 	}
 
 	b := newBench(t, strict(), tables, func(c *router.Config) {
@@ -114,9 +137,12 @@ func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
 		c.Publisher = nil
 	})
 
-	cfg := router.SubscriberConfig{AcceptWarnings: []string{"service_has_unprefixed_rows", " Backlog_Under_Former_Name "}}
-	b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
-	b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)
+	cfg := router.SubscriberConfig{
+		AcceptWarnings: []string{"service_has_unprefixed_rows", " Backlog_Under_Former_Name "},
+	}
+	b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), doNothing)
+	b.AddConsumerHandler("sms", "a", b.subscriber(), doNothing)
+
 	err := b.failedStartup(t)
 	require.ErrorContains(t, err, `service_has_unprefixed_rows (consumer="shop/sms"`)
 	require.ErrorContains(t, err, `backlog_under_former_name (consumer="shop/sms"`)
@@ -125,14 +151,20 @@ func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
 
 func TestSubscriberCannotAcceptAWarningAboutTheRouter(t *testing.T) {
 	b := newBench(t, strict(), unconfirmedRoute)
-	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), router.SubscriberConfig{AcceptWarnings: []string{"watermill_amqp_no_confirms"}}), nothing)
+	subscriber := router.Configure(b.subscriber(),
+		router.SubscriberConfig{AcceptWarnings: []string{"watermill_amqp_no_confirms"}})
+	b.AddConsumerHandler("billing", "a", subscriber, doNothing)
+
 	require.ErrorContains(t, b.failedStartup(t), "Config.Strict rejects watermill_amqp_no_confirms")
 }
 
 func TestSubscribersAcceptWarningsIsValidated(t *testing.T) {
 	b := newBench(t)
-	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), accepting(withoutInbox, "inbox_off_for_broker", "inbox_off")), nothing)
-	require.ErrorContains(t, b.failedStartup(t), `handler "billing": SubscriberConfig.AcceptWarnings[1] "inbox_off" is not`)
+	subscriber := router.Configure(b.subscriber(), accepting(withoutInbox, "inbox_off_for_broker", "inbox_off"))
+	b.AddConsumerHandler("billing", "a", subscriber, doNothing)
+
+	require.ErrorContains(t, b.failedStartup(t),
+		`handler "billing": SubscriberConfig.AcceptWarnings[1] "inbox_off" is not`)
 }
 
 type discardsNacks struct{ message.Subscriber }
@@ -144,11 +176,17 @@ func (discardsNacks) TransportProperties(string) transport.Properties {
 // Strict does not subscribe with a lossy subscriber, and decides that before the wrapper passes on the settings.
 func TestSubscriberAcceptsAWarningInsideAWrapper(t *testing.T) {
 	b := newBench(t, strict())
-	handled := make(chan bool, 1)
+	handled := make(chan struct{}, 1)
 	cfg := router.SubscriberConfig{Ordered: router.Off, AcceptWarnings: []string{"subscriber_discards_nacks"}}
-	b.AddConsumerHandler("report", "a", wrapped{router.Configure(discardsNacks{b.broker}, cfg)}, func(*message.Message) error { handled <- true; return nil })
+	subscriber := wrapped{router.Configure(discardsNacks{b.broker}, cfg)}
+	b.AddConsumerHandler("report", "a", subscriber, func(*message.Message) error {
+		handled <- struct{}{}
+		return nil
+	})
+
 	testutil.Run(t, b)
 	require.True(t, b.log.Has("info", "event=subscriber_discards_nacks", "accepted=true"), b.log)
+
 	b.publish(t, "a", "1")
 	testutil.Receive(t, "a handled message", handled)
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// strict turns Config.Strict on, and accepts the given warnings.
 func strict(accepted ...string) func(*router.Config) {
 	return func(c *router.Config) {
 		c.Strict = true
@@ -44,9 +45,10 @@ var (
 	withoutInbox  = router.SubscriberConfig{EnableInbox: router.Off}
 )
 
-// strictTables returns an inbox in a new SQLite database, and the setting that makes a bench use it.
-func strictTables(t *testing.T) (*sql.DB, *inboxstore.Store, func(*router.Config)) {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)")
+// newSQLiteInbox returns an inbox in a new SQLite database, and the setting that makes a bench use it.
+func newSQLiteInbox(t *testing.T) (*sql.DB, *inboxstore.Store, func(*router.Config)) {
+	const options = "?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)"
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+options)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 
@@ -63,10 +65,11 @@ func strictTables(t *testing.T) (*sql.DB, *inboxstore.Store, func(*router.Config
 
 // failedStartup returns the error of a router that must not start.
 func (b *bench) failedStartup(t *testing.T) error {
-	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	ctx, cancel := context.WithTimeout(t.Context(), longTimeout)
 	defer cancel()
 	err := b.Run(ctx)
 	require.NoError(t, ctx.Err(), "the router started")
+
 	require.Error(t, err)
 	return err
 }
@@ -82,20 +85,28 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "out", nil))
 		}))
+
 		msg := message.NewMessage("in", nil)
-		b.AddConsumerHandler("safe", "a", fake.Prefetched(msg), func(*message.Message) error { t.Error("a handler ran"); return nil })
-		b.AddConsumerHandler("own", "b", router.Configure(b.subscriber(), attemptsAlone), nothing)
-		b.Router.Router.AddNoPublisherHandler("embedded", "c", router.Configure(b.subscriber(), withoutInbox), nothing)
+		b.AddConsumerHandler("safe", "a", fake.Prefetched(msg), func(*message.Message) error {
+			t.Error("a handler ran")
+			return nil
+		})
+		b.AddConsumerHandler("own", "b", router.Configure(b.subscriber(), attemptsAlone), doNothing)
+		subscriber := router.Configure(b.subscriber(), withoutInbox)
+		b.Router.Router.AddNoPublisherHandler("embedded", "c", subscriber, doNothing)
 
 		err := b.failedStartup(t)
 		for _, part := range []string{
-			"watermill_amqp_no_confirms", `max_attempts_without_pauses (consumer="shop/own"`, `inbox_off_for_broker (consumer="shop/embedded"`,
-			"Fix: Set Retry.Pauses", "Config.AcceptWarnings",
+			"watermill_amqp_no_confirms",
+			`max_attempts_without_pauses (consumer="shop/own"`,
+			`inbox_off_for_broker (consumer="shop/embedded"`,
+			"Fix: Set Retry.Pauses",
+			"Config.AcceptWarnings",
 		} {
 			require.ErrorContains(t, err, part)
 		}
 
-		testutil.Receive(t, "the nack", msg.Nacked())
+		testutil.Receive(t, "the message's nack", msg.Nacked())
 		require.Zero(t, publisher.Count())
 	}
 }
@@ -116,8 +127,9 @@ func TestStrictJoinsInvalidSettings(t *testing.T) {
 func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {
 	b := newBench(t, strict())
 	handled := make(chan string, 2)
-	handle := func(msg *message.Message) error { handled <- msg.UUID; return nil }
+	handle := sendIDTo(handled)
 	b.AddConsumerHandler("first", "a", b.subscriber(), handle)
+
 	testutil.Run(t, b)
 
 	unsafe := b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), attemptsAlone), handle)
@@ -126,10 +138,13 @@ func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {
 	testutil.Receive(t, "the handler to stop", unsafe.Stopped())
 	b.AddConsumerHandler("late", "b", b.subscriber(), handle)
 	require.NoError(t, b.RunHandlers(t.Context()))
-	b.publish(t, "a", "1")
 
+	b.publish(t, "a", "1")
 	b.publish(t, "b", "2")
-	require.ElementsMatch(t, []string{"1", "2"}, []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)})
+	require.ElementsMatch(t, []string{"1", "2"}, []string{
+		testutil.Receive(t, "a handled message", handled),
+		testutil.Receive(t, "a handled message", handled),
+	})
 }
 
 // A GoChannel blocks Subscribe while a Publish call waits for its ack.
@@ -147,59 +162,74 @@ func TestStrictStartsWhileAGoChannelWaitsForAnAck(t *testing.T) {
 		return s, broker.Publish("a", message.NewMessage("1", nil))
 	})
 
-	b.AddConsumerHandler("first", "a", broker, nothing)
-	b.AddConsumerHandler("second", "a", broker, nothing)
-	stop := testutil.Run(t, b)
-	stop()
+	b.AddConsumerHandler("first", "a", broker, doNothing)
+	b.AddConsumerHandler("second", "a", broker, doNothing)
+
+	b.requireStartup(t)
 }
 
 func TestAcceptWarnings(t *testing.T) {
-	b := newBench(t, strict(" Max_Attempts_Without_Pauses "))
-	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), attemptsAlone), nothing)
-	stop := testutil.Run(t, b)
-	stop()
-	assert.True(t, b.log.Has("info", "event=max_attempts_without_pauses", "accepted=true"), b.log)
-	assert.False(t, b.log.Has("error"), b.log)
+	t.Run("known name", func(t *testing.T) {
+		b := newBench(t, strict(" Max_Attempts_Without_Pauses "))
+		b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), attemptsAlone), doNothing)
 
-	for _, name := range []string{"max_attempts", "", "indexes_missing"} {
-		_, err := router.New(prepareBench(strict("inbox_off_for_broker", name)).cfg, nil)
-		assert.ErrorContains(t, err, fmt.Sprintf("AcceptWarnings[1] %q is not", name))
-	}
+		b.requireStartup(t)
+
+		assert.True(t, b.log.Has("info", "event=max_attempts_without_pauses", "accepted=true"), b.log)
+		assert.False(t, b.log.Has("error"), b.log)
+	})
+
+	t.Run("unknown names", func(t *testing.T) {
+		for _, name := range []string{"max_attempts", "", "indexes_missing"} {
+			_, err := router.New(prepareBench(strict("inbox_off_for_broker", name)).cfg, nil)
+			assert.ErrorContains(t, err, fmt.Sprintf("AcceptWarnings[1] %q is not", name))
+		}
+	})
 }
 
 func TestStartupEndsWithItsWarnings(t *testing.T) {
 	b := newBench(t)
 	for i, cfg := range []router.SubscriberConfig{attemptsAlone, withoutInbox, attemptsAlone, {}} {
-		b.AddConsumerHandler(fmt.Sprint(i), "a", router.Configure(b.subscriber(), cfg), nothing)
+		b.AddConsumerHandler(fmt.Sprint(i), "a", router.Configure(b.subscriber(), cfg), doNothing)
 	}
+
 	testutil.Run(t, b)
 	assert.Equal(t, 2, b.log.Count("error", "event=max_attempts_without_pauses"), b.log)
-	assert.Equal(t, 1, b.log.Count("error", "event=startup_warnings", "events=inbox_off_for_broker, max_attempts_without_pauses"), b.log)
+	assert.Equal(t, 1, b.log.Count("error", "event=startup_warnings",
+		"events=inbox_off_for_broker, max_attempts_without_pauses"), b.log)
 }
 
 func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
-	_, store, tables := strictTables(t)
+	_, store, tables := newSQLiteInbox(t)
 	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "mail", MessageID: "1"})
 		return err
 	}))
 
-	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "sms", MessageID: "1", Topic: "a", Error: "failed", Attempts: 1}))
+	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
+		Consumer:  "sms",
+		MessageID: "1",
+		Topic:     "a",
+		Error:     "failed",
+		Attempts:  1,
+	}))
 
 	service := func(cfg router.SubscriberConfig, change ...func(*router.Config)) *bench {
 		b := newBench(t, append(change, tables, func(c *router.Config) {
 			c.Service = "shop"
 			c.Publisher = nil
 		})...)
-		b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
-		b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)
+		b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), doNothing)
+		b.AddConsumerHandler("sms", "a", b.subscriber(), doNothing)
 		return b
 	}
 
 	err := service(router.SubscriberConfig{}, strict()).failedStartup(t)
 	require.ErrorContains(t, err, `service_has_unprefixed_rows (consumer="shop/mail"`)
 	require.ErrorContains(t, err, `backlog_under_former_name (consumer="shop/sms"`)
-	require.ErrorContains(t, service(router.SubscriberConfig{}, strict("service_has_unprefixed_rows")).failedStartup(t), "backlog_under_former_name")
+
+	err = service(router.SubscriberConfig{}, strict("service_has_unprefixed_rows")).failedStartup(t)
+	require.ErrorContains(t, err, "backlog_under_former_name")
 
 	renamed, err := store.Seen(t.Context(), inbox.Key{Consumer: "shop/mail", MessageID: rowformat.RenameMarker})
 	require.NoError(t, err)
@@ -210,13 +240,12 @@ func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
 		service(router.SubscriberConfig{}, strict("backlog_under_former_name", "service_has_unprefixed_rows")),
 		service(router.SubscriberConfig{}, strict(), func(c *router.Config) { c.NewService = true }),
 	} {
-		stop := testutil.Run(t, b)
-		stop()
+		b.requireStartup(t)
 	}
 }
 
-// deadLetters waits for n dead messages.
-func deadLetters(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
+// awaitDeadRows waits until exactly n messages are dead, and returns their payloads and errors.
+func awaitDeadRows(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		payloads = nil
 		causes = nil
@@ -233,13 +262,13 @@ func deadLetters(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
 
 		require.NoError(t, rows.Err())
 		require.Len(t, payloads, n)
-	}, wait, 10*time.Millisecond)
+	}, longTimeout, 10*time.Millisecond)
 
 	return payloads, causes
 }
 
 func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
-	db, _, tables := strictTables(t)
+	db, _, tables := newSQLiteInbox(t)
 	b := newBench(t, strict(), tables)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -251,7 +280,10 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 	})
 
 	handled := make(chan string, 10)
-	retry := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Pauses: []time.Duration{time.Millisecond}}}
+	retry := router.SubscriberConfig{
+		Ordered: router.Off,
+		Retry:   router.Retry{Pauses: []time.Duration{time.Millisecond}},
+	}
 	failed := false
 	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), retry), func(msg *message.Message) error {
 		failed = !failed
@@ -264,7 +296,7 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 
 	testutil.Run(t, b)
 	b.publish(t, "a", "changed")
-	payloads, causes := deadLetters(t, db, 1)
+	payloads, causes := awaitDeadRows(t, db, 1)
 	assert.Equal(t, []string{"{}"}, payloads)
 	assert.Contains(t, causes[0], "Config.Strict rejects middleware_changes_message_id")
 
@@ -275,8 +307,8 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 	b := newBench(t, strict(), func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Millisecond} })
 	first := message.NewMessage("1", nil)
-
 	second := message.NewMessage("2", nil)
+
 	runs := 0
 	stored := make(chan bool, 1)
 	b.AddConsumerHandler("billing", "a", fake.Prefetched(first, second), func(msg *message.Message) error {
@@ -301,6 +333,7 @@ func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 	})
 
 	testutil.Run(t, b)
-	assert.False(t, testutil.Receive(t, "the retry", stored), "the retry came from the inbox")
+	acked := testutil.Receive(t, "the retry", stored)
+	assert.False(t, acked, "the retry came from the inbox")
 	assert.Equal(t, 1, b.log.Count("error", "event=ordering_unknown", "stays unacked"), b.log)
 }

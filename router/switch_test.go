@@ -30,27 +30,53 @@ func TestA13_SwitchTextForms(t *testing.T) {
 }
 
 func TestA13_SwitchFromJSONAndFlags(t *testing.T) {
-	var cfg struct{ A, B, C, D, E router.Switch }
-	require.NoError(t, json.Unmarshal([]byte(`{"A":"off","B":true,"C":false,"D":null,"E":"auto"}`), &cfg))
-	require.Equal(t, []router.Switch{router.Off, router.On, router.Off, router.Auto, router.Auto}, []router.Switch{cfg.A, cfg.B, cfg.C, cfg.D, cfg.E})
-	require.ErrorContains(t, json.Unmarshal([]byte(`{"A":7}`), &cfg), "got float64")
-	require.ErrorContains(t, json.Unmarshal([]byte(`{"A":"maybe"}`), &cfg), "maybe")
+	type switches struct{ A, B, C, D, E router.Switch }
+	decoded := switches{A: router.Off, B: router.On, C: router.Off, D: router.Auto, E: router.Auto}
 
-	text, err := json.Marshal(cfg)
-	require.NoError(t, err)
-	require.JSONEq(t, `{"A":"off","B":"on","C":"off","D":"auto","E":"auto"}`, string(text))
-	_, err = json.Marshal(router.Switch(9))
-	require.ErrorContains(t, err, "must be router.Auto")
+	t.Run("decode JSON", func(t *testing.T) {
+		var cfg switches
+		require.NoError(t, json.Unmarshal([]byte(`{"A":"off","B":true,"C":false,"D":null,"E":"auto"}`), &cfg))
+		require.Equal(t, decoded, cfg)
 
-	flags := flag.NewFlagSet("test", flag.ContinueOnError)
-	flags.Var(&cfg.D, "inbox", "")
-	require.NoError(t, flags.Parse([]string{"-inbox", "on"}))
-	require.Equal(t, router.On, cfg.D)
+		require.ErrorContains(t, json.Unmarshal([]byte(`{"A":7}`), &cfg), "got float64")
+		require.ErrorContains(t, json.Unmarshal([]byte(`{"A":"maybe"}`), &cfg), "maybe")
+		require.Equal(t, decoded, cfg, "an invalid value changes nothing")
+	})
+
+	t.Run("encode JSON", func(t *testing.T) {
+		text, err := json.Marshal(decoded)
+		require.NoError(t, err)
+		require.JSONEq(t, `{"A":"off","B":"on","C":"off","D":"auto","E":"auto"}`, string(text))
+
+		_, err = json.Marshal(router.Switch(9))
+		require.ErrorContains(t, err, "must be router.Auto")
+	})
+
+	t.Run("flag", func(t *testing.T) {
+		var inbox router.Switch
+		flags := flag.NewFlagSet("test", flag.ContinueOnError)
+		flags.Var(&inbox, "inbox", "")
+
+		require.NoError(t, flags.Parse([]string{"-inbox", "on"}))
+		require.Equal(t, router.On, inbox)
+	})
 }
 
 // D6: ParseSwitch, Set and JSON decoding agree. The error for invalid input is short and valid UTF-8.
 func FuzzD6_Switch(f *testing.F) {
-	for _, text := range []string{"auto", "", " On\t", "FALSE", "true", "null", "yes", "\x00", "\xff", "o\u212a", strings.Repeat("on", 1000)} {
+	for _, text := range []string{
+		"auto",
+		"",
+		" On\t",
+		"FALSE",
+		"true",
+		"null",
+		"yes",
+		"\x00",
+		"\xff",
+		"o\u212a",
+		strings.Repeat("on", 1000),
+	} {
 		f.Add(text)
 	}
 
@@ -74,6 +100,7 @@ func FuzzD6_Switch(f *testing.F) {
 		require.NoError(t, err)
 		var read router.Switch
 		require.NoError(t, json.Unmarshal(quoted, &read))
+
 		require.Equal(t, parsed, read)
 	})
 }

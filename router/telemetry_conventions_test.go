@@ -49,7 +49,9 @@ func (s conventionSampler) ShouldSample(p sdktrace.SamplingParameters) sdktrace.
 	assert.Equal(s.t, "orders", get("destination.name"), p.Name)
 	assert.NotEmpty(s.t, get("system"), p.Name)
 	assert.NotEmpty(s.t, get("message.id"), p.Name)
-	assert.Equal(s.t, map[string]trace.SpanKind{"send": trace.SpanKindProducer, "process": trace.SpanKindConsumer}[get("operation.type")], p.Kind, p.Name)
+
+	kinds := map[string]trace.SpanKind{"send": trace.SpanKindProducer, "process": trace.SpanKindConsumer}
+	assert.Equal(s.t, kinds[get("operation.type")], p.Kind, p.Name)
 	assert.Equal(s.t, p.Kind == trace.SpanKindConsumer, get("consumer.group.name") == "billing", p.Name)
 
 	if assert.Len(s.t, p.Links, 1, p.Name) {
@@ -67,22 +69,28 @@ func checkedSpans(t *testing.T, scenario func(*testing.T)) (results []string) {
 	defer otel.SetTracerProvider(otel.GetTracerProvider())
 	defer otel.SetTextMapPropagator(otel.GetTextMapPropagator())
 
-	otel.SetTracerProvider(noop.NewTracerProvider()) // the default provider permanently delegates to its first successor
-	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans), sdktrace.WithSampler(conventionSampler{t})))
+	// The default provider permanently delegates to its first successor.
+	otel.SetTracerProvider(noop.NewTracerProvider())
+	sampler := sdktrace.WithSampler(conventionSampler{t})
+	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans), sampler))
 	otel.SetTextMapPropagator(propagation.TraceContext{})
+
 	synctest.Test(t, scenario)
 	assert.Len(t, spans.Ended(), len(spans.Started()))
 
 	for _, span := range spans.Ended() {
 		get := func(key attribute.Key) string { return spanAttribute(span.Attributes(), key) }
-		result := fmt.Sprintf("%s/%s/%s", get("messaging.operation.name"), get("messaging.message.id"), get("error.type"))
+		result := fmt.Sprintf("%s/%s/%s", get("messaging.operation.name"), get("messaging.message.id"),
+			get("error.type"))
 		assert.Equal(t, span.Status().Code == codes.Error, get("error.type") != "", result)
+
 		results = append(results, result)
 	}
 
 	return results
 }
 
+// appendTraced enqueues messages that continue the producer's trace.
 func (b *bench) appendTraced(t *testing.T, ids ...string) {
 	for _, id := range ids {
 		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
@@ -145,21 +153,30 @@ func TestC12_SpansFollowTheMessagingConventions(t *testing.T) {
 	})
 
 	assert.Subset(t, spans, []string{
-		"publish/ok/", "publish/rejected/rejected", "deliver/fails/_OTHER",
-		"process/ok/", "process/fails/_OTHER", "process/invalid/permanent", "process/slow/timeout", "process/panics/panic", "process/exits/panic",
+		"publish/ok/",
+		"publish/rejected/rejected",
+		"deliver/fails/_OTHER",
+		"process/ok/",
+		"process/fails/_OTHER",
+		"process/invalid/permanent",
+		"process/slow/timeout",
+		"process/panics/panic",
+		"process/exits/panic",
 	})
 }
 
 func TestC12_SpanOfAPanickingPublisherFails(t *testing.T) {
 	for _, publisher := range []message.Publisher{choosyPublisher{}, panickingEachPublisher{}} {
-		spans := checkedSpans(t, func(t *testing.T) {
-			b := prepareBench()
-			b.appendTraced(t, "fatal", "rejected")
-			forwarder, err := outboxstore.NewForwarder(b.outbox, publisher, outboxstore.ForwarderConfig{Workers: 1})
-			require.NoError(t, err)
-			require.Panics(t, func() { _ = forwarder.Run(t.Context()) })
-		})
+		t.Run(fmt.Sprintf("%T", publisher), func(t *testing.T) {
+			spans := checkedSpans(t, func(t *testing.T) {
+				b := prepareBench()
+				b.appendTraced(t, "fatal", "rejected")
+				forwarder, err := outboxstore.NewForwarder(b.outbox, publisher, outboxstore.ForwarderConfig{Workers: 1})
+				require.NoError(t, err)
+				require.Panics(t, func() { _ = forwarder.Run(t.Context()) })
+			})
 
-		assert.Contains(t, spans, "publish/fatal/panic", "%T", publisher)
+			assert.Contains(t, spans, "publish/fatal/panic")
+		})
 	}
 }

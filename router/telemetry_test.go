@@ -28,15 +28,17 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 	propagator := otel.GetTextMapPropagator()
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.TraceContext{})
-	t.Cleanup(func() { otel.SetTracerProvider(before); otel.SetTextMapPropagator(propagator) })
+	t.Cleanup(func() {
+		otel.SetTracerProvider(before)
+		otel.SetTextMapPropagator(propagator)
+	})
 
 	reader := sdkmetric.NewManualReader()
-	b := newBench(t, func(c *router.Config) { c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)) })
-	handled := make(chan string, 1)
-	b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error {
-		handled <- msg.UUID
-		return nil
+	b := newBench(t, func(c *router.Config) {
+		c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 	})
+	handled := make(chan string, 1)
+	b.AddConsumerHandler("billing", "orders", b.subscriber(), sendIDTo(handled))
 
 	stop := testutil.Run(t, b)
 	ctx, producer := provider.Tracer("test").Start(t.Context(), "place order")
@@ -45,12 +47,14 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 		msg.SetContext(ctx)
 		return b.outbox.Publisher().Publish("orders", msg)
 	}))
-
 	producer.End()
 	require.Equal(t, "m", testutil.Receive(t, "a handled message", handled))
 
 	for _, name := range []string{
-		"watermill_inbox.outbox.depth", "watermill_inbox.outbox.oldest_age", "watermill_inbox.stored.depth", "watermill_inbox.stored.oldest_age",
+		"watermill_inbox.outbox.depth",
+		"watermill_inbox.outbox.oldest_age",
+		"watermill_inbox.stored.depth",
+		"watermill_inbox.stored.oldest_age",
 	} {
 		testutil.EventuallyNoError(t, "the gauge "+name, func() error {
 			if names := metricNames(t, reader); !slices.Contains(names, name) {
@@ -68,7 +72,8 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 	}
 
 	own := producer.SpanContext().SpanID().String()
-	require.Equal(t, map[string]string{"place order": "0000000000000000", "publish orders": own, "process orders": own}, parents)
+	require.Equal(t,
+		map[string]string{"place order": "0000000000000000", "publish orders": own, "process orders": own}, parents)
 
 	names := metricNames(t, reader)
 	require.Contains(t, names, "watermill_inbox.handled")

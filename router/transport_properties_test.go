@@ -19,16 +19,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
-type stating struct {
+// statingSubscriber adds the method TransportProperties to a subscriber.
+type statingSubscriber struct {
 	message.Subscriber
 	properties transport.Properties
 }
 
-func (s stating) TransportProperties(string) transport.Properties { return s.properties }
+func (s statingSubscriber) TransportProperties(string) transport.Properties { return s.properties }
 
-// statements are the two ways to state properties.
-var statements = map[string]func(message.Subscriber, transport.Properties) message.Subscriber{
-	"method": func(s message.Subscriber, p transport.Properties) message.Subscriber { return stating{s, p} },
+// waysToState are the two ways to state properties.
+var waysToState = map[string]func(message.Subscriber, transport.Properties) message.Subscriber{
+	"method": func(s message.Subscriber, p transport.Properties) message.Subscriber {
+		return statingSubscriber{Subscriber: s, properties: p}
+	},
 	"setting": func(s message.Subscriber, p transport.Properties) message.Subscriber {
 		return router.Configure(s, router.SubscriberConfig{Transport: p})
 	},
@@ -51,7 +54,10 @@ func (n namedOpaque) String() string { return n.name }
 
 // runFailingOnce delivers m1 and m2, one at a time, and returns the order of their successes. m1 fails
 // once, and has a backoff of a minute.
-func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscriber) (b *bench, order []string, nacks int) {
+func runFailingOnce(
+	t *testing.T,
+	wrap func(message.Subscriber) message.Subscriber,
+) (b *bench, order []string, nacks int) {
 	synctest.Test(t, func(t *testing.T) {
 		b = newBench(t, func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Minute} })
 		source := make(fake.Subscriber)
@@ -69,7 +75,6 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 		})
 
 		testutil.Run(t, b)
-
 		for queue := []string{"m1", "m2"}; len(queue) > 0; {
 			msg := message.NewMessage(queue[0], nil)
 			source <- msg
@@ -83,27 +88,40 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 		}
 
 		time.Sleep(2 * time.Minute)
-		order = []string{testutil.Receive(t, "a handled message", handled), testutil.Receive(t, "a handled message", handled)}
+		order = []string{
+			testutil.Receive(t, "a handled message", handled),
+			testutil.Receive(t, "a handled message", handled),
+		}
 	})
 
 	return b, order, nacks
 }
 
 func TestA22_NameAloneDoesNotReorder(t *testing.T) {
-	b, order, _ := runFailingOnce(t, func(s message.Subscriber) message.Subscriber { return &nats.Subscriber{Subscriber: s} })
-	require.Equal(t, []string{"m1", "m2"}, order)
-	require.True(t, b.log.Has("info", "ordering=unknown"), b.log)
+	t.Run("application's type with a transport's name", func(t *testing.T) {
+		b, order, _ := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
+			return &nats.Subscriber{Subscriber: s}
+		})
 
-	b, order, _ = runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
-		return namedOpaque{opaque: opaque{Subscriber: s}, name: "nats.Subscriber"}
+		require.Equal(t, []string{"m1", "m2"}, order)
+		require.True(t, b.log.Has("info", "ordering=unknown"), b.log)
 	})
-	require.Equal(t, []string{"m1", "m2"}, order)
-	require.True(t, b.log.Has("info", "event=failed_message_blocks_queue"), b.log)
+
+	t.Run("opaque wrapper that forwards the name", func(t *testing.T) {
+		b, order, _ := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
+			return namedOpaque{opaque: opaque{Subscriber: s}, name: "nats.Subscriber"}
+		})
+
+		require.Equal(t, []string{"m1", "m2"}, order)
+		require.True(t, b.log.Has("info", "event=failed_message_blocks_queue"), b.log)
+	})
 }
 
 func TestA16_OpaqueWrapperWithTheNameOfWatermillSQLIsReported(t *testing.T) {
 	b := newBench(t, strict())
-	b.AddConsumerHandler("billing", "orders", namedOpaque{opaque: opaque{Subscriber: make(fake.Subscriber)}, name: "sql.Subscriber"}, nothing)
+	subscriber := namedOpaque{opaque: opaque{Subscriber: make(fake.Subscriber)}, name: "sql.Subscriber"}
+	b.AddConsumerHandler("billing", "orders", subscriber, doNothing)
+
 	require.ErrorContains(t, b.failedStartup(t), "watermill_sql_wrapped")
 }
 
@@ -116,15 +134,41 @@ func TestA22_StatedPropertiesDecideTheRetry(t *testing.T) {
 		order              []string
 		minNacks, maxNacks int
 	}{
-		"unordered":      {"kafka.Subscriber", transport.Properties{Ordering: transport.Unordered}, overtaken, 0, 0},
-		"by topic":       {"sqs.Subscriber", transport.Properties{Ordering: transport.OrderedByTopic}, inOrder, 0, 0},
-		"by group":       {"nats.Subscriber", transport.Properties{Ordering: transport.OrderedByGroup}, inOrder, 1, 10},
-		"short deadline": {"", transport.Properties{Ordering: transport.OrderedByGroup, AckDeadline: 2 * time.Second}, inOrder, 25, 90},
-		"discards":       {"", transport.Properties{Ordering: transport.OrderedByGroup, Nack: transport.NackDiscards}, inOrder, 0, 0},
+		"unordered": {
+			inferred: "kafka.Subscriber",
+			stated:   transport.Properties{Ordering: transport.Unordered},
+			order:    overtaken,
+			minNacks: 0, maxNacks: 0,
+		},
+		"by topic": {
+			inferred: "sqs.Subscriber",
+			stated:   transport.Properties{Ordering: transport.OrderedByTopic},
+			order:    inOrder,
+			minNacks: 0, maxNacks: 0,
+		},
+		"by group": {
+			inferred: "nats.Subscriber",
+			stated:   transport.Properties{Ordering: transport.OrderedByGroup},
+			order:    inOrder,
+			minNacks: 1, maxNacks: 10,
+		},
+		"short deadline": {
+			stated:   transport.Properties{Ordering: transport.OrderedByGroup, AckDeadline: 2 * time.Second},
+			order:    inOrder,
+			minNacks: 25, maxNacks: 90,
+		},
+		"discards": {
+			stated:   transport.Properties{Ordering: transport.OrderedByGroup, Nack: transport.NackDiscards},
+			order:    inOrder,
+			minNacks: 0, maxNacks: 0,
+		},
 	} {
-		for way, state := range statements {
+		for way, state := range waysToState {
 			t.Run(name+"/"+way, func(t *testing.T) {
-				b, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber { return state(called{s, c.inferred}, c.stated) })
+				b, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
+					return state(namedSubscriber{Subscriber: s, name: c.inferred}, c.stated)
+				})
+
 				require.Equal(t, c.order, order)
 				require.GreaterOrEqual(t, nacks, c.minNacks)
 				require.LessOrEqual(t, nacks, c.maxNacks)
@@ -135,11 +179,16 @@ func TestA22_StatedPropertiesDecideTheRetry(t *testing.T) {
 }
 
 func TestA25_StatedPingReplacesTheMethod(t *testing.T) {
-	for _, state := range statements {
-		b := newBench(t)
-		b.AddConsumerHandler("billing", "orders", state(newPingedBroker(), transport.Properties{Ping: func(context.Context) error { return errBrokerDown }}), nothing)
-		testutil.Run(t, b)
-		require.ErrorContains(t, b.Ready(t.Context()), errBrokerDown.Error())
+	failingPing := transport.Properties{Ping: func(context.Context) error { return errBrokerDown }}
+	for way, state := range waysToState {
+		t.Run(way, func(t *testing.T) {
+			b := newBench(t)
+			b.AddConsumerHandler("billing", "orders", state(newPingedBroker(), failingPing), doNothing)
+
+			testutil.Run(t, b)
+
+			require.ErrorContains(t, b.Ready(t.Context()), errBrokerDown.Error())
+		})
 	}
 }
 
@@ -151,10 +200,13 @@ func TestA22_InvalidPropertiesFailTheStartup(t *testing.T) {
 		"AckDeadline is 30ns; use": {AckDeadline: 30},
 		"Nack is -1; use":          {Nack: -1},
 	} {
-		for _, state := range statements {
-			b := newBench(t)
-			b.AddConsumerHandler("billing", "orders", state(b.subscriber(), p), nothing)
-			require.ErrorContains(t, b.failedStartup(t), want)
+		for way, state := range waysToState {
+			t.Run(want+"/"+way, func(t *testing.T) {
+				b := newBench(t)
+				b.AddConsumerHandler("billing", "orders", state(b.subscriber(), p), doNothing)
+
+				require.ErrorContains(t, b.failedStartup(t), want)
+			})
 		}
 	}
 }
@@ -166,34 +218,45 @@ func (lateDelivery) Close() error { return nil }
 
 func (l lateDelivery) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
-	context.AfterFunc(ctx, func() { out <- <-l; close(out) })
+	context.AfterFunc(ctx, func() {
+		out <- <-l
+		close(out)
+	})
 	return out, nil
 }
 
 func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
-	for _, state := range statements {
-		b := newBench(t)
-		late := make(lateDelivery, 20)
-		var sent []*message.Message
-		for id := range rune(cap(late)) {
-			sent = append(sent, message.NewMessage(string('a'+id), nil))
-			late <- sent[id]
-		}
+	for way, state := range waysToState {
+		t.Run(way, func(t *testing.T) {
+			b := newBench(t)
+			late := make(lateDelivery, 20)
+			var sent []*message.Message
+			for id := range rune(cap(late)) {
+				sent = append(sent, message.NewMessage(string('a'+id), nil))
+				late <- sent[id]
+			}
 
-		b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), transport.Properties{Nack: transport.NackDiscards}), nothing)
-		testutil.Run(t, b)
-		require.NoError(t, b.Close())
+			discardsNacks := transport.Properties{Nack: transport.NackDiscards}
+			b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), discardsNacks), doNothing)
 
-		for _, msg := range sent {
-			testutil.Receive(t, "the ack", msg.Acked())
-		}
+			testutil.Run(t, b)
+			require.NoError(t, b.Close())
+
+			for _, msg := range sent {
+				testutil.Receive(t, "the message's ack", msg.Acked())
+			}
+		})
 	}
 }
 
 func TestA22_DiscardingSubscriberGetsNoNackWithoutAnInbox(t *testing.T) {
 	_, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
-		return router.Configure(s, router.SubscriberConfig{EnableInbox: router.Off, Transport: transport.Properties{Nack: transport.NackDiscards}})
+		return router.Configure(s, router.SubscriberConfig{
+			EnableInbox: router.Off,
+			Transport:   transport.Properties{Nack: transport.NackDiscards},
+		})
 	})
+
 	require.Equal(t, []string{"m1", "m2"}, order)
 	require.Zero(t, nacks)
 }
@@ -207,21 +270,39 @@ func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
 	}
 
 	for want, subscriber := range map[string]message.Subscriber{
-		"ordering=unordered":            decorated(stating{s, transport.Properties{Ordering: transport.Unordered}}),
-		"on_failure=broker":             decorated(stating{s, transport.Properties{Nack: transport.NackDeadLetters}}),
-		"ordering_key_missing":          stating{s, transport.Properties{Ordering: transport.OrderedByGroup, Nack: transport.NackDiscards}},
-		"ordering=ordered":              &kafka.Subscriber{Subscriber: s},
-		"inbox=false":                   namedOpaque{opaque: opaque{Subscriber: s}, name: "gochannel.GoChannel"},
-		"failed_message_blocks_queue":   wrapped{stating{s, transport.Properties{Ordering: transport.Unordered}}},
-		"ordered_subscriber_concurrent": router.Parallel(stating{s, transport.Properties{Ordering: transport.OrderedByTopic}}, 2),
+		"ordering=unordered": decorated(statingSubscriber{
+			Subscriber: s,
+			properties: transport.Properties{Ordering: transport.Unordered},
+		}),
+		"on_failure=broker": decorated(statingSubscriber{
+			Subscriber: s,
+			properties: transport.Properties{Nack: transport.NackDeadLetters},
+		}),
+		"ordering_key_missing": statingSubscriber{
+			Subscriber: s,
+			properties: transport.Properties{Ordering: transport.OrderedByGroup, Nack: transport.NackDiscards},
+		},
+		"ordering=ordered": &kafka.Subscriber{Subscriber: s},
+		"inbox=false":      namedOpaque{opaque: opaque{Subscriber: s}, name: "gochannel.GoChannel"},
+		"failed_message_blocks_queue": wrapped{
+			statingSubscriber{Subscriber: s, properties: transport.Properties{Ordering: transport.Unordered}},
+		},
+		"ordered_subscriber_concurrent": router.Parallel(statingSubscriber{
+			Subscriber: s,
+			properties: transport.Properties{Ordering: transport.OrderedByTopic},
+		}, 2),
 	} {
-		b := newBench(t)
-		b.AddConsumerHandler("billing", "orders", subscriber, nothing)
-		testutil.Run(t, b)
-		require.True(t, b.log.Has("info", want) || b.log.Has("error", want), "%s: %s", want, b.log)
+		t.Run(want, func(t *testing.T) {
+			b := newBench(t)
+			b.AddConsumerHandler("billing", "orders", subscriber, doNothing)
+
+			testutil.Run(t, b)
+			require.True(t, b.log.Has("info", want) || b.log.Has("error", want), "%s: %s", want, b.log)
+		})
 	}
 }
 
+// orderedInbox overrides the ordering of the subscriber that it embeds.
 type orderedInbox struct{ *inboxstore.Subscriber }
 
 func (orderedInbox) InOrder() bool { return true }
@@ -230,8 +311,9 @@ func TestA22_WrapperOverridesAnInheritedOrdering(t *testing.T) {
 	b := newBench(t)
 	s, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
 	require.NoError(t, err)
-	b.AddConsumerHandler("billing", "orders", orderedInbox{s}, nothing)
-	b.AddConsumerHandler("refunding", "refunds", struct{ *inboxstore.Subscriber }{s}, nothing)
+	b.AddConsumerHandler("billing", "orders", orderedInbox{s}, doNothing)
+	b.AddConsumerHandler("refunding", "refunds", struct{ *inboxstore.Subscriber }{s}, doNothing)
+
 	testutil.Run(t, b)
 	require.True(t, b.log.Has("info", "topic=orders", "ordering=ordered"), b.log)
 	require.True(t, b.log.Has("info", "topic=refunds", "ordering=unordered"), b.log)

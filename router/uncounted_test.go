@@ -25,8 +25,11 @@ import (
 // forEachMode runs test on a fake clock, in every mode of the router and with middleware.Chain.
 func forEachMode(t *testing.T, test func(*testing.T, wiring)) {
 	for _, w := range []wiring{
-		{"AddHandler", "bare", "transactional"}, {"AddHandler", "bare", "shared"}, {"AddHandler", "bare", "leased"},
-		{"AddBatchHandler", "bare", "transactional"}, {"Chain", "bare", "transactional"},
+		{method: "AddHandler", wrapper: "bare", mode: "transactional"},
+		{method: "AddHandler", wrapper: "bare", mode: "shared"},
+		{method: "AddHandler", wrapper: "bare", mode: "leased"},
+		{method: "AddBatchHandler", wrapper: "bare", mode: "transactional"},
+		{method: "Chain", wrapper: "bare", mode: "transactional"},
 	} {
 		t.Run(w.method+"/"+w.mode, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, w) }) })
 	}
@@ -35,12 +38,24 @@ func forEachMode(t *testing.T, test func(*testing.T, wiring)) {
 // twoAttempts is a scenario whose messages are dead after their second failure.
 func twoAttempts(transport string) scenario {
 	schedule := []time.Duration{10 * time.Second}
-	return scenario{transport: transport, retry: router.Retry{Pauses: schedule}, chain: middleware.RetryPolicy{Pauses: schedule, Aside: true}}
+	return scenario{
+		transport: transport,
+		retry:     router.Retry{Pauses: schedule},
+		chain:     middleware.RetryPolicy{Pauses: schedule, Aside: true},
+	}
 }
 
-// B6: a transient error counts as an attempt if the application returns it, because it describes the application's own call.
+// B6: a transient error counts as an attempt if the application returns it, because it describes the application's own
+// call.
 func TestB6_TransientErrorOfTheApplicationCounts(t *testing.T) {
-	causes := []error{inbox.ErrInFlight, inbox.ErrLeaseLost, inbox.ErrStore, inbox.ErrInterrupted, inbox.ErrPhantom, delivery.ErrPaused}
+	causes := []error{
+		inbox.ErrInFlight,
+		inbox.ErrLeaseLost,
+		inbox.ErrStore,
+		inbox.ErrInterrupted,
+		inbox.ErrPhantom,
+		delivery.ErrPaused,
+	}
 	for _, source := range []string{"handler", "middleware", "dead-letter topic"} {
 		t.Run(source, func(t *testing.T) {
 			forEachMode(t, func(t *testing.T, w wiring) {
@@ -105,19 +120,26 @@ func (n *nacker) nack(msg *message.Message) bool {
 	return len(n.times) <= n.nacks && msg.Nack()
 }
 
+// requireBackoff checks that each nack delayed the next run, and used no attempt.
 func (n *nacker) requireBackoff(t *testing.T, least time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	require.Len(t, n.times, n.nacks+1)
+
 	for i, at := range n.times[1:] {
 		require.GreaterOrEqual(t, at.Sub(n.times[i]), least)
 		require.LessOrEqual(t, n.attempts[i+1], 1)
 	}
 }
 
-// B6, B13: a nacked message backs off without an attempt, in order if its subscriber is ordered. The broker does not redeliver it.
+// B6, B13: a nacked message backs off without an attempt, in order if its subscriber is ordered. The broker does not
+// redeliver it.
 func TestB6_B13_NackBacksOffWithoutAnAttempt(t *testing.T) {
-	for transport, want := range map[string][]string{"nats.Subscriber": {"a2", "a1"}, "sql.Subscriber": {"a1", "a2"}, "kafka.Subscriber": {"a1", "a2"}} {
+	for transport, want := range map[string][]string{
+		"nats.Subscriber":  {"a2", "a1"},
+		"sql.Subscriber":   {"a1", "a2"},
+		"kafka.Subscriber": {"a1", "a2"},
+	} {
 		t.Run(transport, func(t *testing.T) {
 			forEachMode(t, func(t *testing.T, w wiring) {
 				s := twoAttempts(transport)
@@ -125,6 +147,7 @@ func TestB6_B13_NackBacksOffWithoutAnAttempt(t *testing.T) {
 				s.chain.Hold = time.Hour
 				s.retry.CountBeforeStart = w.mode == "leased"
 				s.chain.CountBeforeStart = true
+
 				app := newApplication(w, s)
 				n := &nacker{nacks: 5}
 				app.broker.partitions = [][]string{{"a1", "a2"}}
@@ -173,39 +196,45 @@ func TestB13_NackRespectsTheHoldLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, pauses(3*time.Second))
+				b := newBench(t, withPauses(3*time.Second))
 				n := &nacker{nacks: 10}
 				broker := &timedBroker{Subscriber: make(chan *message.Message)}
-				b.AddConsumerHandler("h", "in", router.Configure(broker, own), func(msg *message.Message) error { n.nack(msg); return nil })
+				subscriber := router.Configure(broker, own)
+				b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
+					n.nack(msg)
+					return nil
+				})
+
 				testutil.Run(t, b)
 				broker.deliverUntilAcked("a1")
 				n.requireBackoff(t, time.Second)
+
 				require.Equal(t, 5*time.Second, broker.longest)
 			})
 		})
 	}
 }
 
-// discarding behaves like watermill-amqp with NoRequeueOnNack: it has one message in flight, discards
+// discardingBroker behaves like watermill-amqp with NoRequeueOnNack: it has one message in flight, discards
 // it after a nack, and can deliver another message after its context is canceled.
-type discarding struct {
+type discardingBroker struct {
 	queue     chan string
 	discarded atomic.Int64
 	requeues  bool // a nacked message returns after the others, as it does without NoRequeueOnNack
 }
 
-func newDiscarding(ids ...string) *discarding {
-	d := &discarding{queue: make(chan string, len(ids))}
+func newDiscardingBroker(ids ...string) *discardingBroker {
+	d := &discardingBroker{queue: make(chan string, len(ids))}
 	for _, id := range ids {
 		d.queue <- id
 	}
 	return d
 }
 
-func (*discarding) DeadLetters(int) bool { return true }
-func (*discarding) Close() error         { return nil }
+func (*discardingBroker) DeadLetters(int) bool { return true }
+func (*discardingBroker) Close() error         { return nil }
 
-func (d *discarding) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (d *discardingBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
@@ -241,10 +270,11 @@ func runChain(t *testing.T, store middleware.ChainInbox, broker message.Subscrib
 	require.NoError(t, err)
 
 	r.AddMiddleware(chain...)
-	r.AddHandler("h", "in", called{broker, "amqp.Subscriber"}, "", nil, func(msg *message.Message) ([]*message.Message, error) {
-		handle(msg)
-		return nil, nil
-	})
+	r.AddHandler("h", "in", namedSubscriber{Subscriber: broker, name: "amqp.Subscriber"}, "", nil,
+		func(msg *message.Message) ([]*message.Message, error) {
+			handle(msg)
+			return nil, nil
+		})
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 	defer cancel()
@@ -256,8 +286,10 @@ func runChain(t *testing.T, store middleware.ChainInbox, broker message.Subscrib
 func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		broker := newDiscarding("running elsewhere")
-		time.AfterFunc(time.Hour, b.occupy(t, "h", "running elsewhere"))
+		broker := newDiscardingBroker("running elsewhere")
+		release := b.occupy(t, "h", "running elsewhere")
+		time.AfterFunc(time.Hour, release)
+
 		runChain(t, b.inbox, broker, func(*message.Message) {})
 		require.Zero(t, broker.discarded.Load())
 		require.True(t, b.handled(t, "h", "running elsewhere"))
@@ -268,7 +300,7 @@ func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
 func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		broker := newDiscarding("payment", "order")
+		broker := newDiscardingBroker("payment", "order")
 		broker.requeues = true
 
 		var ordered atomic.Bool
@@ -288,7 +320,7 @@ func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
 func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		broker := newDiscarding("running elsewhere", "a1", "fails")
+		broker := newDiscardingBroker("running elsewhere", "a1", "fails")
 		n := &nacker{nacks: 8}
 		release := b.occupy(t, "h", "running elsewhere")
 
@@ -327,8 +359,11 @@ func (b *bench) occupy(t *testing.T, consumer, id string) (release func()) {
 		})
 	})
 
-	<-begun
-	release = sync.OnceFunc(func() { close(released); running.Wait() })
+	testutil.Receive(t, "the other replica's delivery", begun)
+	release = sync.OnceFunc(func() {
+		close(released)
+		running.Wait()
+	})
 	t.Cleanup(release)
 
 	return release
@@ -342,17 +377,23 @@ func TestA20_ShutdownDiscardsNoMessage(t *testing.T) {
 	}{
 		"one subscription": {parallel: 1},
 		"parallel":         {parallel: 4},
-		"held backoff":     {parallel: 1, own: router.SubscriberConfig{Retry: router.Retry{Aside: router.Off, Pauses: []time.Duration{time.Hour}}}},
-		"interrupted":      {parallel: 2},
-		"no inbox":         {parallel: 2, own: router.SubscriberConfig{EnableInbox: router.Off}},
+		"held backoff": {
+			parallel: 1,
+			own: router.SubscriberConfig{
+				Retry: router.Retry{Aside: router.Off, Pauses: []time.Duration{time.Hour}},
+			},
+		},
+		"interrupted": {parallel: 2},
+		"no inbox":    {parallel: 2, own: router.SubscriberConfig{EnableInbox: router.Off}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ids := []string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11"}
 				b := newBench(t)
-				broker := newDiscarding(ids...)
+				broker := newDiscardingBroker(ids...)
 				var handled atomic.Int64
-				b.AddConsumerHandler("h", "in", router.Configure(router.Parallel(broker, c.parallel), c.own), func(msg *message.Message) error {
+				subscriber := router.Configure(router.Parallel(broker, c.parallel), c.own)
+				b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
 					switch {
 					case msg.UUID == "0" && name == "held backoff":
 						return errPlanned
@@ -370,8 +411,7 @@ func TestA20_ShutdownDiscardsNoMessage(t *testing.T) {
 				time.Sleep(time.Second / 2)
 				stop()
 
-				stored, err := b.inbox.Stored(t.Context(), "h")
-				require.NoError(t, err)
+				stored := b.storedCounts(t, "h")
 				require.Zero(t, broker.discarded.Load())
 				require.Len(t, ids, int(handled.Load()+stored.Waiting)+len(broker.queue))
 			})
@@ -381,7 +421,7 @@ func TestA20_ShutdownDiscardsNoMessage(t *testing.T) {
 
 // sizedBroker declares how many messages it has in flight.
 type sizedBroker struct {
-	*partitioned
+	*partitionedBroker
 	inFlight int
 }
 
@@ -400,7 +440,9 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const count = 60
-				b := newBench(t, pauses(5*time.Second), func(cfg *router.Config) { cfg.Accepted.Workers = c.workers })
+				b := newBench(t, withPauses(5*time.Second), func(cfg *router.Config) {
+					cfg.Accepted.Workers = c.workers
+				})
 
 				var ids []string
 				for i := range count {
@@ -409,9 +451,10 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 
 				var subscriber message.Subscriber
 				if c.parallel > 0 {
-					subscriber = router.Parallel(newDiscarding(ids...), c.parallel)
+					subscriber = router.Parallel(newDiscardingBroker(ids...), c.parallel)
 				} else {
-					broker := sizedBroker{&partitioned{name: "custom", partitions: make([][]string, c.inFlight)}, c.inFlight}
+					partitions := &partitionedBroker{name: "custom", partitions: make([][]string, c.inFlight)}
+					broker := sizedBroker{partitionedBroker: partitions, inFlight: c.inFlight}
 					for i, id := range ids {
 						broker.partitions[i%c.inFlight] = append(broker.partitions[i%c.inFlight], id)
 					}
@@ -424,26 +467,27 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 					failed              = map[string]bool{}
 				)
 
-				b.AddConsumerHandler("h", "in", router.Configure(subscriber, router.SubscriberConfig{Batch: c.batch}), func(msg *message.Message) error {
-					mu.Lock()
-					defer mu.Unlock()
+				b.AddConsumerHandler("h", "in", router.Configure(subscriber, router.SubscriberConfig{Batch: c.batch}),
+					func(msg *message.Message) error {
+						mu.Lock()
+						defer mu.Unlock()
 
-					if len(failed) < count/2 && !failed[msg.UUID] {
-						failed[msg.UUID] = true
-						return errPlanned
-					}
+						if len(failed) < count/2 && !failed[msg.UUID] {
+							failed[msg.UUID] = true
+							return errPlanned
+						}
 
-					running++
-					most = max(most, running)
-					mu.Unlock()
+						running++
+						most = max(most, running)
+						mu.Unlock()
 
-					time.Sleep(time.Second)
-					mu.Lock()
-					running = running - 1
-					done = done + 1
+						time.Sleep(time.Second)
+						mu.Lock()
+						running--
+						done++
 
-					return nil
-				})
+						return nil
+					})
 
 				testutil.Run(t, b)
 				time.Sleep(10 * time.Minute)

@@ -58,6 +58,7 @@ func deliverThrice(t *testing.T, to fake.Subscription, id, payload string) bool 
 }
 
 func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
+	const onRouter, onEmbeddedRouter = false, true
 	type middlewares = []message.HandlerMiddleware
 	replace := func(p message.Publisher) message.PublisherDecorator {
 		return func(message.Publisher) (message.Publisher, error) { return p, nil }
@@ -69,34 +70,67 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 	}
 
 	for name, test := range map[string]struct {
-		config      func(*router.Config)
-		own         router.SubscriberConfig
-		publisher   message.Publisher
-		decorator   message.PublisherDecorator
-		all, single middlewares
-		noTopic     bool
-		consumer    bool
+		config    func(*router.Config)
+		own       router.SubscriberConfig
+		publisher message.Publisher
+		decorator message.PublisherDecorator
+		all       middlewares // of the router
+		single    middlewares // of the handler
+		noTopic   bool
+		consumer  bool // the handler has no output
 
-		commits      int
-		acked, quiet bool
-		err          string
+		commits int // in up to three deliveries
+		acked   bool
+		quiet   bool   // startup does not warn
+		err     string // in the log
 	}{
-		"nil publisher":    {err: "no outbox is in force"},
-		"no topic":         {noTopic: true, quiet: true, err: "no outbox is in force"},
-		"AcceptOutputLoss": {config: func(c *router.Config) { c.AcceptOutputLoss = true }, err: "no outbox is in force"},
-		"Batch":            {own: router.SubscriberConfig{Batch: 2}, err: "no outbox is in force"},
+		"nil publisher": {err: "no outbox is in force"},
+		"no topic":      {noTopic: true, quiet: true, err: "no outbox is in force"},
+		"AcceptOutputLoss": {
+			config: func(c *router.Config) { c.AcceptOutputLoss = true },
+			err:    "no outbox is in force",
+		},
+		"Batch": {own: router.SubscriberConfig{Batch: 2}, err: "no outbox is in force"},
 
-		"router middlewares":  {all: middlewares{wm.Recoverer, wm.CorrelationID}, commits: 1, err: "no outbox or publisher"},
-		"handler middleware":  {single: middlewares{consumesOutput("other")}, commits: 1, err: "no outbox or publisher"},
-		"decorator":           {decorator: message.MessageTransformPublisherDecorator(func(*message.Message) {}), commits: 1, err: "no outbox or publisher"},
-		"nil pointer":         {publisher: (*gochannel.GoChannel)(nil), commits: 1, err: "the publisher is a nil pointer"},
-		"added to a consumer": {consumer: true, all: middlewares{addsOutput}, commits: 1, quiet: true, err: "no outbox or publisher"},
+		"router middlewares": {
+			all:     middlewares{wm.Recoverer, wm.CorrelationID},
+			commits: 1,
+			err:     "no outbox or publisher",
+		},
+		"handler middleware": {
+			single:  middlewares{consumesOutput("other")},
+			commits: 1,
+			err:     "no outbox or publisher",
+		},
+		"decorator": {
+			decorator: message.MessageTransformPublisherDecorator(func(*message.Message) {}),
+			commits:   1,
+			err:       "no outbox or publisher",
+		},
+		"nil pointer": {
+			publisher: (*gochannel.GoChannel)(nil),
+			commits:   1,
+			err:       "the publisher is a nil pointer",
+		},
+		"added to a consumer": {
+			consumer: true,
+			all:      middlewares{addsOutput},
+			commits:  1,
+			quiet:    true,
+			err:      "no outbox or publisher",
+		},
 		"added after the outbox": {
-			own: router.SubscriberConfig{EnableOutbox: router.On}, all: middlewares{addsOutput}, commits: 1, quiet: true, err: "no outbox or publisher",
+			own:     router.SubscriberConfig{EnableOutbox: router.On},
+			all:     middlewares{addsOutput},
+			commits: 1,
+			quiet:   true,
+			err:     "no outbox or publisher",
 		},
 		"dead-letter topic": {
-			config: func(c *router.Config) { c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &fake.Publisher{}} },
-			all:    middlewares{wm.Recoverer}, commits: 1, acked: true, err: "no outbox or publisher",
+			config: func(c *router.Config) {
+				c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &fake.Publisher{}}
+			},
+			all: middlewares{wm.Recoverer}, commits: 1, acked: true, err: "no outbox or publisher",
 		},
 
 		"router middleware consumes":  {all: middlewares{wm.Recoverer, consumesOutput("")}, commits: 1, acked: true},
@@ -106,9 +140,19 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 		"nil pointer publishes":       {publisher: (*optionalPublisher)(nil), commits: 1, acked: true},
 		"publisher":                   {publisher: &fake.Publisher{}, commits: 1, acked: true, quiet: true},
 
-		"inbox accepts the loss":  {config: acceptLoss, commits: 1, acked: true},
-		"shared accepts the loss": {config: acceptLoss, own: router.SubscriberConfig{Batch: 2}, commits: 1, acked: true},
-		"leased accepts the loss": {config: acceptLoss, own: router.SubscriberConfig{Mode: router.Leased}, commits: 1, acked: true},
+		"inbox accepts the loss": {config: acceptLoss, commits: 1, acked: true},
+		"shared accepts the loss": {
+			config:  acceptLoss,
+			own:     router.SubscriberConfig{Batch: 2},
+			commits: 1,
+			acked:   true,
+		},
+		"leased accepts the loss": {
+			config:  acceptLoss,
+			own:     router.SubscriberConfig{Mode: router.Leased},
+			commits: 1,
+			acked:   true,
+		},
 	} {
 		run := func(t *testing.T, embedded bool) {
 			b := newBench(t, func(c *router.Config) {
@@ -151,22 +195,29 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 			if test.consumer {
 				addConsumer("h", "in", in, write)
 			} else {
-				add("h", "in", router.Configure(in, test.own), topic, test.publisher, func(msg *message.Message) ([]*message.Message, error) {
-					return message.Messages{msg}, write(msg)
-				}).AddMiddleware(test.single...)
+				subscriber := router.Configure(in, test.own)
+				add("h", "in", subscriber, topic, test.publisher,
+					func(msg *message.Message) ([]*message.Message, error) {
+						return message.Messages{msg}, write(msg)
+					}).AddMiddleware(test.single...)
 			}
 
 			stop := testutil.Run(t, b)
 			assert.Equal(t, test.acked, deliverThrice(t, in, "1", "order"))
+
 			stop()
 			assert.EqualValues(t, test.commits, commits.Load())
 			assert.Equal(t, !test.quiet, b.log.Has("error", "event=publish_topic_without_outbox"), b.log)
 			assert.True(t, test.err == "" || b.log.Has("error", test.err, "EnableOutbox"), b.log)
 		}
 
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, false) }) })
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { run(t, onRouter) })
+		})
 		if test.decorator == nil { // Watermill's router cannot decorate a nil publisher
-			t.Run(name+", embedded", func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, true) }) })
+			t.Run(name+", embedded", func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { run(t, onEmbeddedRouter) })
+			})
 		}
 	}
 }
@@ -180,12 +231,11 @@ func TestA10_UnpublishableOutputFailsOnlyItsMessage(t *testing.T) {
 
 	in := make(fake.Subscription)
 	b.AddHandler("h", "in", in, "out", nil, returnsMessage).AddMiddleware(consumesOutput("known"))
-	stop := testutil.Run(t, b)
+
+	testutil.Run(t, b)
 	assert.False(t, deliverThrice(t, in, "1", "unknown"))
 	assert.True(t, deliverThrice(t, in, "1", "known"))
 	assert.True(t, deliverThrice(t, in, "2", "known"))
-
-	stop()
 }
 
 func TestA10_BatchOutputWithoutOutboxRollsBack(t *testing.T) {
@@ -195,9 +245,10 @@ func TestA10_BatchOutputWithoutOutboxRollsBack(t *testing.T) {
 	})
 
 	in := make(fake.Subscription)
-	b.AddBatchHandler("h", "in", in, router.BatchConfig{}, func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
-		return all, uow.AfterCommit(ctx, func() { t.Error("the batch has committed") })
-	})
+	b.AddBatchHandler("h", "in", in, router.BatchConfig{},
+		func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
+			return all, uow.AfterCommit(ctx, func() { t.Error("the batch has committed") })
+		})
 
 	stop := testutil.Run(t, b)
 	assert.False(t, deliverThrice(t, in, "1", "order"))

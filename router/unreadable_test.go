@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -20,9 +19,7 @@ import (
 
 // subscribeUnreadable delivers one message that the subscriber's marshaler cannot read.
 func subscribeUnreadable(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	msg := message.NewMessage("m", []byte("?"))
-	msg.SetContext(delivery.WithBrokerInfo(ctx, delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}))
-	return fake.Prefetched(msg).Subscribe(ctx, topic)
+	return fake.Prefetched(undecoded(ctx, "m", "?")).Subscribe(ctx, topic)
 }
 
 // A11: the dead letter of an unreadable message reaches its consumer, even through an in-process broker that
@@ -31,19 +28,21 @@ func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
 	letters := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, Persistent: true}, nil)
 	work := uow.NewMemory()
 	r, err := router.New(router.Config{
-		UnitOfWork: work, Inbox: inboxstore.NewMemory(work), DeadLetter: router.DeadLetter{Publisher: letters, Topic: "letters"},
+		UnitOfWork: work,
+		Inbox:      inboxstore.NewMemory(work),
+		DeadLetter: router.DeadLetter{Publisher: letters, Topic: "letters"},
 	}, nil)
 	require.NoError(t, err)
 
 	read := make(chan string, 1)
-	r.AddConsumerHandler("h", "t", fake.SubscriberFunc(subscribeUnreadable), func(*message.Message) error { return errors.New("never called") })
-
+	r.AddConsumerHandler("h", "t", fake.SubscriberFunc(subscribeUnreadable), func(*message.Message) error {
+		return errors.New("never called")
+	})
 	r.AddConsumerHandler("reader", "letters", letters, func(msg *message.Message) error {
 		read <- msg.UUID + string(msg.Payload)
 		return nil
 	})
 
-	stop := testutil.Run(t, r)
+	testutil.Run(t, r)
 	require.Equal(t, "m?", testutil.Receive(t, "the dead letter", read, testutil.Within(30*time.Second)))
-	stop()
 }

@@ -31,19 +31,20 @@ func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 		return decorated, nil
 	})
 
-	r.AddHandler("billing", "orders", source, "invoices", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
-		seen <- msg.Context()
-		return nil, nil
-	})
+	r.AddHandler("billing", "orders", source, "invoices", &fake.Publisher{},
+		func(msg *message.Message) ([]*message.Message, error) {
+			seen <- msg.Context()
+			return nil, nil
+		})
 
 	testutil.Run(t, r)
 
 	parent := context.WithValue(t.Context(), ownKey{}, "own")
 	source <- message.NewMessageWithContext(parent, "m", nil)
 	want := routerValues(testutil.Receive(t, "the handler's context", seen))
-	msg := message.NewMessage("m", nil)
 	require.NotContains(t, want, "")
 
+	msg := message.NewMessage("m", nil)
 	allocations := testing.AllocsPerRun(100, func() {
 		msg.SetContext(parent)
 		addValues(msg)
@@ -59,8 +60,10 @@ func TestBypassDoesNotReuseAnUnknownValue(t *testing.T) {
 		msg.SetContext(context.WithValue(msg.Context(), ownKey{}, msg.UUID))
 	})(make(fake.Subscriber))
 	require.NoError(t, err)
+
 	_, addValues := bypassWatermillDecorator(decorated)
 	msg := message.NewMessage("m", nil)
 	addValues(msg)
+
 	require.Equal(t, "m", msg.Context().Value(ownKey{}))
 }
