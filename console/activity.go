@@ -10,7 +10,8 @@ import (
 )
 
 // Activity is the number of processed, failed and dead messages per minute or hour, which services record in a
-// table of migration 3. This file reads and caches it for the totals and bar charts of the overview.
+// table, inbox_schema_activity (migration 3). This file reads and caches it for the totals and bar charts of the
+// overview.
 
 // activityRange is a time range that the overview offers.
 type activityRange struct {

@@ -32,7 +32,7 @@ type box struct {
 	throttles throttlesCache // used only for the inbox
 
 	// A dialect that was copied from an earlier release may lack these statements of console.sql.
-	hasIndexedListStatement bool // lists unfinished messages through the indexes of migration 5
+	hasIndexedListStatement bool // lists unfinished messages through the optional indexes on their tables
 	hasDelayedStatement     bool // counts the messages that are not yet due
 	hasPreviewsStatement    bool // reads the beginnings of payloads for a list
 	hasNextTopicStatement   bool
@@ -51,8 +51,9 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 			work.Dialect().Name, errors.ErrUnsupported)
 	}
 
-	// Cache for a minute whether the indexes of migration 5 exist. A page with auto-refresh should average less than
-	// one round trip per second, which a check at every refresh would exceed.
+	// Cache for a minute whether the optional indexes on inbox_stored and outbox_messages (migration 5) exist. A page
+	// with auto-refresh should average less than one round trip per second, which a check at every refresh would
+	// exceed.
 	db.TrustIndexes = time.Minute
 
 	return &box{

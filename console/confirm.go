@@ -255,8 +255,8 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 
 	t, _ := lookupTab(o.box, o.listState) // a work order names an existing list
 
-	// Without the indexes of migration 5, a list can omit messages. The action would omit them too, so the page
-	// warns.
+	// Without the optional indexes on inbox_stored and outbox_messages (migration 5), a list can omit messages. The
+	// action would omit them too, so the page warns.
 	mayBeIncomplete, err := c.listMayBeIncomplete(ctx, o.box, t, o.filter)
 	if err != nil {
 		c.writeQueryError(ctx, w, r, a, err)

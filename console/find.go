@@ -11,7 +11,8 @@ import (
 
 // maxKeySearch limits a search by idempotency key. If no deduplication record has the key, the search
 // scans at most this many dead messages and this many retrying messages, so it can miss a match.
-// The limit applies only without the indexes of migration 5, and not to the CLI's find.
+// The limit applies only without the optional indexes on inbox_stored and outbox_messages (migration 5), and not to the
+// CLI's find.
 const maxKeySearch = 10_000
 
 // serveFind serves the search by message ID or idempotency key.

@@ -160,7 +160,7 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 		}
 	}
 
-	f.State = t.State // the URL may have no state, or a name from an earlier release
+	f.State = t.State // the URL may have no state, or a former name; see stateAliases
 	return f, t, nil
 }
 
@@ -187,8 +187,8 @@ func (c *console) readPageOrTrimmed(
 }
 
 // listMayBeIncomplete reports whether a list of unfinished messages may be incomplete, so that the page can warn of it.
-// Without the indexes of migration 5, such a list scans only the first 10,000 messages that have an ordering key,
-// in order of that key.
+// Without the optional indexes on inbox_stored and outbox_messages (migration 5), such a list scans only the first
+// 10,000 messages that have an ordering key, in order of that key.
 //
 // The list's query does not report that limit, but the sampler's counts do. Reading them can run a query, and
 // starts the background sampling.
@@ -209,9 +209,9 @@ func (c *console) listMayBeIncomplete(ctx context.Context, b *box, t tab, f filt
 	return countWasCut && !b.listsByIndex(ctx), err
 }
 
-// listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5. It can run a query. If
-// the driver cannot do so without a transaction, LacksIndexes repeats the check in one. Any other error of the first
-// check counts as missing indexes, so that the page warns.
+// listsByIndex reports whether the lists of unfinished messages use the optional indexes on inbox_stored and
+// outbox_messages (migration 5). It can run a query. If the driver cannot do so without a transaction, LacksIndexes
+// repeats the check in one. Any other error of the first check counts as missing indexes, so that the page warns.
 func (b *box) listsByIndex(ctx context.Context) bool {
 	if !b.hasIndexedListStatement {
 		return false

@@ -13,7 +13,7 @@ import (
 // processed or published, and only its mark in a separate table tells it apart.
 //
 // The rows must come from one list, so that either all or none of the finished rows have a number.
-// fillMarks sets nothing if the database lacks the tables of migration 3.
+// fillMarks sets nothing if the database lacks inbox_stored_marks and outbox_messages_marks (migration 3).
 //
 // Finished rows with a number are looked up by that number. The inbox's processed list shows deduplication
 // records, which have none, so they are looked up by consumer and message ID.

@@ -21,7 +21,7 @@ type routersView struct {
 	overruns          overrunsView
 	readAt            time.Time
 	Missing, Unread   bool // Missing: the table is unavailable. Unread: the query failed or timed out.
-	lacksReportTables bool // the tables for publish errors and timeouts (migration 8) are unavailable
+	lacksReportTables bool // inbox_schema_reports and outbox_messages_errors (migration 8) are unavailable
 }
 
 // ByName returns the heartbeats in an order that does not change at each refresh.

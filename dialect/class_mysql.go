@@ -24,7 +24,10 @@ var engineDeadlock = regexp.MustCompile(`\b149 - `)
 // classifyMySQL classifies err by the server's error number.
 func classifyMySQL(err error) Class {
 	switch MySQLNumber(err) {
-	case 1213, 1020, 1615, 1243: // deadlock, row changed since the snapshot, or stale prepared statement
+	case 1213, // deadlock
+		1020, // row changed since the snapshot
+		1615, // prepared statement must be prepared again
+		1243: // unknown prepared statement
 		return Retryable
 	case 3101: // Group Replication rolled back the transaction because of a conflict
 		return Retryable
@@ -35,9 +38,13 @@ func classifyMySQL(err error) Class {
 		}
 		return Infrastructure
 
-	case 1205, 3572: // a lock wait has timed out, or NOWAIT found the row locked
+	case 1205, // lock wait timeout
+		3572: // NOWAIT found the row locked
 		return LockTimeout
-	case 1146, 1054, 1049, 1932: // missing table, column, database or table file
+	case 1146, // no such table
+		1054, // unknown column
+		1049, // unknown database
+		1932: // no such table in the storage engine (MariaDB)
 		return Missing
 
 	case mysqlTableFull:
@@ -55,13 +62,41 @@ func classifyMySQL(err error) Class {
 		}
 		return Infrastructure
 
-	case mysqlDiskFull, 1028, 1030, 1037, 1038, 1041, 1206, // out of disk space or memory
-		1047,                               // Galera node not ready
-		3032, 3100, 3796, 3797, 3798, 3799, // Group Replication member offline or leaving its group
-		1040, 1129, 1203, 1226, // too many connections
-		// The server is shutting down or has closed the connection.
-		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031,
-		1792, 1836, 3168, 3169: // read-only server or failover
+	case mysqlDiskFull, // disk full
+		1028, // sort aborted
+		1030, // error from the storage engine, such as a full disk
+		1037, // out of memory
+		1038, // out of sort memory
+		1041, // out of resources
+		1206, // lock table full
+		1047, // unknown command, with which a Galera node reports that it is not ready
+		3032, // server in offline mode
+		3100, // replication hook failed
+		3796, // Group Replication: consistency level not allowed in the member's state
+		3797, // Group Replication: wait for consistency BEFORE failed
+		3798, // Group Replication: wait for transactions with consistency AFTER failed
+		3799, // Group Replication: transaction not allowed to begin
+		1040, // too many connections
+		1129, // host blocked after many connection errors
+		1203, // too many connections of this user
+		1226, // user's resource limit reached
+		1053, // shutdown in progress
+		1077, // normal shutdown
+		1079, // shutdown complete
+		1152, // connection aborted
+		1158, // network read error
+		1159, // network read timeout
+		1160, // network write error
+		1161, // network write timeout
+		1184, // connection aborted (newer form of 1152)
+		1927, // connection killed (MariaDB)
+		2006, // server gone (client error)
+		2013, // connection lost during a query (client error)
+		4031, // disconnected for inactivity
+		1792, // read-only transaction
+		1836, // server in read-only mode
+		3168, // server unavailable
+		3169: // session killed
 		return Infrastructure
 	}
 

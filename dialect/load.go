@@ -103,7 +103,7 @@ func (d Dialect) findUnknown() (unknown []string) {
 		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
 			// Any known statement may have a variant with this suffix, which knownFiles does not list. The stores
-			// prefer the variant once the indexes of migration 5 exist.
+			// prefer the variant once the optional indexes on inbox_stored and outbox_messages (migration 5) exist.
 			base := strings.TrimSuffix(name, "_indexed")
 			if !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
 				unknown = append(unknown, file+": "+name)

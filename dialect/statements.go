@@ -27,7 +27,7 @@ type fileContents struct {
 // argument does not need a new name.
 //
 // Any listed statement NAME may have a variant NAME_indexed with the same arguments and results. The
-// stores prefer it once the indexes of migration 5 exist.
+// stores prefer it once the optional indexes on inbox_stored and outbox_messages (migration 5) exist.
 var knownFiles = map[string]fileContents{
 	"inbox.sql": {
 		required: "begin find exists purge purge_stored version isolation probe",
@@ -131,7 +131,7 @@ var knownFiles = map[string]fileContents{
 	"parts.sql":    {fileOptional: true}, // holds only SQL fragments, which the statements of other files include
 	"consumer.sql": {fileOptional: true, required: "name_consumer has_former find_former"},
 	// The first two statements change planner settings (Postgres). has_indexes enables the statements
-	// that need the indexes of migration 5.
+	// that need the optional indexes on inbox_stored and outbox_messages (migration 5).
 	"planner.sql": {fileOptional: true, optional: []string{"use_indexes", "restore_settings", "has_indexes"}},
 	// Without these statements, the stores use those that they replace; see purgeReplacements. All of them
 	// need clock.
@@ -190,7 +190,8 @@ var knownFiles = map[string]fileContents{
 			"inbox_previews", "outbox_previews", // without these, lists have no payload previews
 		},
 	},
-	// The following files need the tables of migration 3. For "available", see package optional.
+	// The following files need the tables for pauses, marks, schedules, activity counts and attempt errors (migration
+	// 3). For "available", see package optional.
 	"pause.sql":         {fileOptional: true, required: "pause resume pauses", optional: []string{"available"}},
 	"inbox_cancel.sql":  {fileOptional: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: optionalInboxCancelStatements},
 	"inbox_erase.sql":   {fileOptional: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: optionalInboxEraseStatements},
@@ -204,18 +205,18 @@ var knownFiles = map[string]fileContents{
 		optional: []string{"available", "before_record"}, // before_record avoids waiting for a table lock (Postgres)
 	},
 	"console_marks.sql": {fileOptional: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available", "inbox_canceled"}},
-	// This file needs the table of migration 4.
+	// This file needs outbox_messages_recurring (migration 4).
 	"recurring_definitions.sql": {fileOptional: true, required: "definitions define", optional: []string{"available"}},
-	// This file needs the table of migration 6.
+	// This file needs inbox_schema_routers (migration 6).
 	"heartbeat.sql": {fileOptional: true, required: "write read lock_expired delete", optional: []string{"available"}},
-	// This file needs the table of migration 7.
+	// This file needs outbox_messages_unclassified (migration 7).
 	"outbox_unclassified.sql": {fileOptional: true, required: "read reset add sweep purge", optional: []string{"available"}},
-	// These files need the tables of migration 8.
+	// These files need inbox_schema_reports, outbox_messages_errors and inbox_stored_expiries (migration 8).
 	"reports.sql":       {fileOptional: true, required: "write read lock_orphans delete", optional: []string{"available"}},
 	"outbox_errors.sql": {fileOptional: true, required: "record read sweep purge", optional: []string{"available"}},
 	// This file also needs claims that return lease_expired; see stored.sql.
 	"expiries.sql": {fileOptional: true, required: "add read back_off errors sweep purge", optional: []string{"available"}},
-	// This file needs the table of migration 9.
+	// This file needs inbox_stored_overruns (migration 9).
 	"overruns.sql": {fileOptional: true, required: "write read message_id lock_expired delete", optional: []string{"available"}},
 	// This file needs the tables of migrations/optional/throttle.sql.
 	"throttle_operator.sql": {fileOptional: true, required: "available limited consumers_of_tenant clear_last_tenant delete_rate"},
@@ -278,7 +279,7 @@ var optionalQueueStatements = []string{
 	"before_find",  // frees messages with expired leases if find cannot do so itself
 	"before_claim", // planner settings that make claim use its indexes (Postgres)
 	// claim_due_keys finds ordering keys by due time, where a scan from key to key would pass many
-	// keys that are not due. It needs the indexes of migration 5.
+	// keys that are not due. It needs the optional indexes on inbox_stored and outbox_messages (migration 5).
 	"claim_due_keys",
 	"claim_keyless", // a cheaper claim_marked for a queue without ordering keys
 	"claimable",     // saves the transaction of a claim that would find nothing

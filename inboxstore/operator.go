@@ -19,8 +19,9 @@ type sqlOperator struct {
 	facts     *sqlFacts
 	observers runningConsumers // the consumers that run in this process, which ForgetProcessed checks
 
-	// These need the tables of migration 3 or later. An optional.Feature runs the statements of one SQL file, and
-	// returns errors.ErrUnsupported if their tables are unavailable.
+	// These need optional tables, such as inbox_schema_pauses and inbox_stored_marks (migration 3 or later). An
+	// optional.Feature runs the statements of one SQL file, and returns errors.ErrUnsupported if their tables are
+	// unavailable.
 	pauses  *pauses.Table            // the paused consumers
 	states  *msgstate.Reader         // tells Find why a message is not running
 	routers *activity.HeartbeatTable // the heartbeats, from which ForgetProcessed learns which consumers run

@@ -33,8 +33,8 @@ import (
 // consumer was renamed is not changed either.
 //
 // Cancel writes in the transaction of ctx, if there is one. It waits at most [LockWait] for each
-// lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
-// privileges on its tables. On MySQL and MariaDB, it fails if the message has changed since the
+// lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, which adds inbox_stored_marks, or the
+// role lacks privileges on its tables. On MySQL and MariaDB, it fails if the message has changed since the
 // transaction's snapshot. The notes on locks of the outbox's Cancel also apply.
 //
 // A Subscriber claims more messages than it has workers, so a message that [Store.Find] reports as

@@ -70,8 +70,8 @@ const erasePageSize = 600
 // the others. They get ErrInFlight after half of LockWait, and must return it. On MySQL, MariaDB and
 // SQLite, the connection's lock timeout replaces LockWait. MySQL and MariaDB can also report a deadlock.
 //
-// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
-// privileges on its tables. A dry run needs only the SELECT privilege.
+// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, which adds inbox_stored_marks, or the role
+// lacks privileges on its tables. A dry run needs only the SELECT privilege.
 //
 // Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
 // library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.

@@ -54,7 +54,7 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	}
 
 	// selects reports whether e covers a row or an error of that tenant. p.tenant becomes the message's own tenant,
-	// which can differ from that of e.
+	// which can differ from e.Tenant.
 	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
 	p.tenant = e.Tenant
 	if len(withTenant) > 0 {

@@ -88,8 +88,8 @@ func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 // Each error is truncated at 2 KiB. It is retained for [Retention.Dead], or for 30 days if dead
 // messages are kept indefinitely.
 //
-// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
-// if the database role cannot read its tables.
+// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3, which adds inbox_schema_attempts, is
+// not applied, or if the database role cannot read its tables.
 func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inbox.Attempt, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err

@@ -19,12 +19,13 @@ type Lookup = inbox.Lookup
 // The saved original of an edited message is an additional finding. The result is empty if there is
 // no record. Changes made by uncommitted transactions are not visible.
 //
-// A canceled message is reported as processed if the store cannot read the tables of migration 3.
+// A canceled message is reported as processed if the store cannot read inbox_stored_marks (migration 3).
 //
-// A lookup by message ID also lists the "reused-" rows that hold other payloads with that ID, up to
-// 100 for each consumer. They follow the message's own findings, and their [inbox.Finding.MessageID]
-// is the row's ID. An earlier release wrote such rows in another format. Find reports those only if
-// the message ID is the UUID, and only among a consumer's first 1,000 "reused-" rows, ordered by ID.
+// If another payload arrives with an ID that is already in use, it can be stored as a dead message under a generated ID
+// that starts with "reused-". A lookup by message ID also lists these rows, up to 100 for each consumer. They follow
+// the message's own findings, and their [inbox.Finding.MessageID] is the row's ID. Releases with row format 3 generated
+// IDs that do not reveal the original ID. Find reports their rows only if the message ID is the UUID, and only among a
+// consumer's first 1,000 "reused-" rows, ordered by ID.
 //
 // A lookup by idempotency key returns, for each consumer, the processed, accepted or leased message
 // that has the key. If a consumer has none, Find searches its dead and retrying messages instead;
@@ -50,7 +51,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 	}
 
 	find := func(ctx context.Context) error {
-		found = nil
+		found = nil // InReadTx can retry this function, so drop the findings of a failed attempt
 		var selected []messageRef
 
 		if l.MessageID == "" {
@@ -81,8 +82,8 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 		return s.states.SetPausedAndBlocked(ctx, found)
 	}
 
-	// Find normally reads in a separate transaction. It uses that of ctx only if the library has begun it for
-	// several reads.
+	// Find normally reads in a separate transaction. It uses the transaction in ctx only if InSharedReadTx began it, as
+	// the console does to combine several reads.
 	if s.db.HasSharedReadTx(ctx) {
 		err = find(ctx)
 	} else {
@@ -103,15 +104,15 @@ type messageRef struct{ consumer, id string }
 // for them.
 func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]messageRef, error) {
 	// find_holder selects the inbox rows of all consumers that have the tenant and the key.
-	holding, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
+	currentHolders, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {
 		return nil, err
 	}
 
 	// If the lookup's consumer has an inbox row with the key, its dead and retrying messages need no search.
-	if slices.ContainsFunc(holding, func(h messageRef) bool { return h.consumer == l.Consumer }) {
-		var noFormer []messageRef
-		return selectHolders(l, holding, noFormer), nil
+	if slices.ContainsFunc(currentHolders, func(h messageRef) bool { return h.consumer == l.Consumer }) {
+		var noFormerHolders []messageRef
+		return selectHolders(l, currentHolders, noFormerHolders), nil
 	}
 
 	// find_former_holder selects up to 100 dead or retrying messages with the tenant and the key. It recognizes a retry
@@ -121,8 +122,8 @@ func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]mes
 		latest = math.MaxInt32
 	}
 
-	former, err := s.queryByKey(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
-	return selectHolders(l, holding, former), err
+	formerHolders, err := s.queryByKey(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
+	return selectHolders(l, currentHolders, formerHolders), err
 }
 
 // queryByKey runs a statement that selects messages by idempotency key. A stored row can name a retry queue instead
@@ -135,17 +136,17 @@ func (s *sqlOperator) queryByKey(ctx context.Context, statement string, args ...
 	})
 }
 
-// selectHolders returns the messages that match a lookup by idempotency key. The holding argument lists
-// messages whose inbox row has the key, and former lists dead or retrying messages with the key. A
-// consumer's entries in former are used only if it has none in holding.
-func selectHolders(l Lookup, holding, former []messageRef) (chosen []messageRef) {
-	held := map[string]bool{}
-	for _, h := range holding {
-		held[h.consumer] = true
+// selectHolders returns the messages that match a lookup by idempotency key. currentHolders lists messages whose inbox
+// row has the key, and formerHolders lists dead or retrying messages with the key. A consumer's former holders are used
+// only if it has no current holder.
+func selectHolders(l Lookup, currentHolders, formerHolders []messageRef) (chosen []messageRef) {
+	hasCurrentHolder := map[string]bool{}
+	for _, h := range currentHolders {
+		hasCurrentHolder[h.consumer] = true
 	}
 
-	former = slices.DeleteFunc(former, func(h messageRef) bool { return held[h.consumer] })
-	for _, h := range slices.Concat(holding, former) {
+	formerHolders = slices.DeleteFunc(formerHolders, func(h messageRef) bool { return hasCurrentHolder[h.consumer] })
+	for _, h := range slices.Concat(currentHolders, formerHolders) {
 		// Dead hooks are deduplicated under separate consumer names. Those are listed only if the lookup names one.
 		selected := l.Consumer == h.consumer || (l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer))
 		if selected && !slices.Contains(chosen, h) {

@@ -61,8 +61,8 @@ const forgetPageSize = 1000
 // If any remain, ForgetProcessed finishes its work and returns an error that names the former consumer.
 // The database does not record NewService in the router's Config. If that is set, the error needs no action.
 //
-// It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks privileges
-// on its tables.
+// It returns [errors.ErrUnsupported] if the database lacks migration 3, which adds inbox_stored_marks, or the role
+// lacks privileges on its tables.
 func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error) {
 	if err := validateForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
 		return 0, err

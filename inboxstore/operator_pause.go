@@ -22,7 +22,7 @@ type Pause = inbox.Pause
 // are counted. Pause reports false, and changes nothing, if the consumer is already paused.
 //
 // Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
-// the database lacks migration 3, or the role lacks privileges on its tables.
+// the database lacks migration 3, which adds inbox_schema_pauses, or the role lacks privileges on its tables.
 //
 // A pause also covers retries, replays, accepted messages and every [Subscriber]. A handler whose
 // inbox is off obeys it if its router has Config.Inbox. Adding Config.Service copies the pause to

@@ -212,8 +212,8 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 	var key inbox.Key
 
 	// The statement delete_inbox deletes rows in order of age, and each chunk continues where the previous one ended.
-	// It needs the index of migration 2, so findAgeIndex overwrites byAge with whether that index exists. A dialect
-	// without that check leaves byAge set.
+	// It needs the index inbox_messages_handled (migration 2), so findAgeIndex overwrites byAge with whether that index
+	// exists. A dialect without that check leaves byAge set.
 	byAge := s.sql.canDeleteInboxByAge
 	if byAge {
 		if _, err := s.sql.db.Row(ctx, s.sql.findAgeIndex, nil, &byAge); err != nil {
@@ -233,7 +233,8 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 		return keys, err
 	}
 
-	// Without the index of migration 2, the planner must be free to choose the BRIN index or a scan.
+	// Without the index inbox_messages_handled (migration 2), the planner must be free to choose the BRIN index or a
+	// scan.
 	if err := s.db.Run(ctx, s.sql.beforePurge); err != nil {
 		return nil, err
 	}

@@ -139,7 +139,7 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 	}
 
 	// Both statements return the queue, ID and metadata of each dead or retrying copy. listCopiesIndexed needs the
-	// index of migration 5. listCopies works without it, but reads all dead and retrying rows.
+	// index on inbox_stored from migration 5. listCopies works without it, but reads all dead and retrying rows.
 	indexed, err := s.db.HasOptionalIndexes(ctx)
 	if err != nil {
 		return nil, err

@@ -39,7 +39,8 @@ type purgeStatements struct {
 	purgeNumbers, findAgeIndex, beforePurge string
 
 	// Both statements list the dead and retrying rows that are deduplicated under another ID than their own, whose
-	// inbox rows the purge must retain. listCopiesIndexed is faster, but only with the indexes of migration 5.
+	// inbox rows the purge must retain. listCopiesIndexed is faster, but only with the optional indexes on inbox_stored
+	// (migration 5).
 	listCopiesIndexed, listCopies string
 }
 

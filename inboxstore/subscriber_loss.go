@@ -47,6 +47,8 @@ func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, 
 // signalNotRenewed signals the NotRenewed channel of each lease that err lists as lost. A handler in leased mode
 // holds no lock on its row, so this is how its stage learns that the lease may be gone. The send never blocks, and
 // does nothing if the channel is nil because no such handler has asked for it.
+//
+// [trackedQueue.Renew] calls it with the error of each renewal.
 func (s *trackedQueue) signalNotRenewed(err error) {
 	var lost *outboxstore.LeaseLostError
 	if !errors.As(err, &lost) {

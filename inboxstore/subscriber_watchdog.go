@@ -40,7 +40,8 @@ type watchedRun struct {
 	endReport context.CancelFunc // makes report delete its row and return; nil until report sets it
 }
 
-// start starts the timer, unless the delivery has already ended.
+// start starts the timer, unless the delivery has already ended. It is called once the message has been sent to the
+// router or, for a delivery that starts late, once its start has been recorded.
 func (r *watchedRun) start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -99,6 +99,8 @@ func (t *sharedTx) flushOutputIfFull() error {
 const unbufferedOutputPeriod = time.Minute
 
 // suspendOutputBuffering makes enableOutputBuffer do nothing for the next unbufferedOutputPeriod.
+//
+// handleTogether calls it when the buffered output has failed a shared transaction in which no message failed.
 func (s *sharedMiddleware) suspendOutputBuffering() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

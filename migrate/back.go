@@ -14,8 +14,8 @@ import (
 // messages, and services can keep running.
 //
 // The exception is processes of the release that introduced those migrations: stop them first. If
-// they migrate at startup, they would apply the migrations again. They may also rely on the indexes
-// of migration 5.
+// they migrate at startup, they would apply the migrations again. They may also rely on the optional indexes on
+// inbox_stored and outbox_messages (migration 5).
 //
 // version must be at least 1. Migration 1 creates the tables, and only [Down] reverts it.
 func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {

@@ -82,7 +82,8 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 //
 // Run BuildIndexes again after an interruption, or after you add a PostgreSQL partition. Running
 // services use new indexes without a restart. The commands "migrate status" and "check" print the
-// missing indexes, and a router warns at startup if it lacks those of migration 5.
+// missing indexes, and a router warns at startup if it lacks the optional indexes on inbox_stored and outbox_messages
+// (migration 5).
 func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase

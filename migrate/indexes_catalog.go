@@ -71,7 +71,7 @@ func pendingBuildStatements(ctx context.Context, s querier, d dialect.Dialect) (
 func pendingDropStatements(
 	ctx context.Context, db querier, d dialect.Dialect, version int64,
 ) (statements []string, err error) {
-	// As in pendingIndexSteps, database.sql itself supplies the index of migration 2.
+	// As in pendingIndexSteps, database.sql itself supplies the index inbox_messages_handled (migration 2).
 	indexes := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
@@ -114,7 +114,7 @@ func queryCatalog(
 	}
 
 	// The statement lists the wanted indexes in a subquery, which contains this SQL comment as a placeholder for
-	// the indexes of migration 5 and those for throttling.
+	// the optional indexes on inbox_stored and outbox_messages (migration 5) and those for throttling.
 	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
 	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {

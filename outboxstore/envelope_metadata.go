@@ -43,8 +43,8 @@ func metadataToStore(ctx context.Context, msg *message.Message) map[string]strin
 }
 
 // withTraceContext returns the metadata of msg with the producer's trace context added. It uses the span in
-// the message's context, or else the span in ctx. Metadata that already contains a trace context is
-// returned unchanged.
+// the message's context, or else the span in ctx. Metadata that already has any of the propagator's fields is returned
+// unchanged.
 //
 // The trace context is written by OpenTelemetry's global propagator, which does nothing unless the
 // program sets one.
@@ -59,8 +59,8 @@ func withTraceContext(ctx context.Context, msg *message.Message) map[string]stri
 
 	propagator := otel.GetTextMapPropagator()
 
-	// Fields lists the metadata keys that the propagator writes, such as traceparent. If the message has any of them,
-	// its producer has already chosen a trace context.
+	// Fields lists the metadata keys that the propagator writes, such as traceparent. Any one of them prevents the
+	// injection, even a field such as baggage that identifies no span.
 	for _, field := range propagator.Fields() {
 		if _, present := msg.Metadata[field]; present {
 			return msg.Metadata

@@ -22,8 +22,8 @@ import (
 // goroutine. The row that caused the panic stays leased until its lease expires, unless the panic
 // makes it dead.
 //
-// With migration 8, Run writes a heartbeat every 10 seconds, so that the console can show whether the
-// outbox has a forwarder.
+// With the table inbox_schema_reports (migration 8), Run writes a heartbeat every 10 seconds, so that the console can
+// show whether the outbox has a forwarder.
 //
 // Run can be called again after it has returned. A concurrent call returns [ErrRunning].
 func (f *Forwarder) Run(ctx context.Context) error {

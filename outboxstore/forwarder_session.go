@@ -409,6 +409,8 @@ func (s *forwarderSession) releaseQueued(rows []*leasedRow) {
 
 // releaseRemaining releases the leases of all rows that are still queued for publishing. It also
 // releases the failed rows whose error has not yet been attributed to the message or the broker.
+//
+// It is called when Run or RunOnce has stopped publishing, before the last results are written.
 func (s *forwarderSession) releaseRemaining() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

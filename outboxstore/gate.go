@@ -52,7 +52,7 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 // tells it where the last search stopped, and decodes the rows that it leases.
 //
 // scanCursor holds the queue's mark: the due time from which the next search looks for new rows. Each search advances
-// it to the database's current time. A full search ignores the mark, and finds the rows that committed late.
+// it to the database's current time. A full claim ignores the mark, and finds the rows that committed late.
 func claimAtGate(
 	ctx context.Context, request ClaimRequest, scanCursor *cursor.Scan, opts storage.Options,
 ) ([]Claimed, error) {
@@ -72,9 +72,9 @@ func claimAtGate(
 		Lease:          request.Lease,
 		FreeWorkers:    request.Limit, // after SetGate, the forwarder requests one row per free worker
 		OnExpiredLease: opts.OnExpiredLease,
-		AdvanceMark: func(now int64) (int64, bool) {
+		AdvanceMark: func(databaseNow int64) (int64, bool) {
 			began = time.Now()
-			pos = scanCursor.BeginThrottledClaim(began, now)
+			pos = scanCursor.BeginThrottledClaim(began, databaseNow)
 			return pos.From, pos.Full
 		},
 		ScanRow: func(scan func(...any) error) (int64, error) {
@@ -93,7 +93,7 @@ func claimAtGate(
 
 	foundRows := len(seqs) > 0
 
-	// Report the duration, so that slow searches of all rows run less often.
+	// Report the duration, so that slow full claims run less often.
 	scanCursor.Finish(pos, time.Since(began), foundRows, time.Now())
 
 	rows := make([]Claimed, len(seqs))

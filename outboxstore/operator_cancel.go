@@ -40,8 +40,8 @@ import (
 // Cancel sees the messages that were added earlier in the same transaction. A rollback undoes the
 // cancellation.
 //
-// Cancel returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
-// privileges on its tables. The transaction then remains usable. A producer that cannot read
+// Cancel returns [errors.ErrUnsupported] if the database lacks migration 3, which adds outbox_messages_marks, or the
+// role lacks privileges on its tables. The transaction then remains usable. A producer that cannot read
 // outbox_messages_marks skips a duplicate of a canceled message without ErrConflict.
 func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
 	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, messageID: messageID, cancel: true})

@@ -47,8 +47,8 @@ type Erasure = inbox.Erasure
 // Messages that are committed during the call may be missed. After an error, the result counts the
 // data that was erased so far, and it is safe to call Erase again.
 //
-// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
-// privileges on its tables. A dry run needs only SELECT privileges.
+// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, which adds outbox_messages_marks, or the
+// role lacks privileges on its tables. A dry run needs only SELECT privileges.
 //
 // Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
 // library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.

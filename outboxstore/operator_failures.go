@@ -31,8 +31,8 @@ const (
 // The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
 // due time instead, or the current time if that is earlier.
 //
-// With migration 8, the groups include messages whose errors did not count as rejections, for
-// example because the broker is unavailable; see [inbox.FailureGroup.Uncounted].
+// With the table outbox_messages_errors (migration 8), the groups include messages whose errors did not count as
+// rejections, for example because the broker is unavailable; see [inbox.FailureGroup.Uncounted].
 //
 // To list, requeue or discard the other messages of a group, set [Filter.Topic] to the group's Topic
 // and [Filter.Group] to its Error.

@@ -19,7 +19,7 @@ type Pause = inbox.Pause
 // paused.
 //
 // Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
-// the database lacks migration 3, or the role lacks privileges on its tables.
+// the database lacks migration 3, which adds inbox_schema_pauses, or the role lacks privileges on its tables.
 //
 // A publish call that has started finishes. A working forwarder reads the pauses about every 2
 // seconds, and publishes nothing while the database does not answer.

@@ -18,7 +18,7 @@ import (
 //
 // Rows that are not published are skipped and not counted as changed. So are canceled and erased
 // rows, and the originals of edited messages. Republish returns [errors.ErrUnsupported] if it cannot
-// read the tables of migration 3, which identify canceled and erased rows.
+// read outbox_messages_marks (migration 3), which identifies canceled and erased rows.
 func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.validateOutbox(); err != nil {
 		return Changed{}, err

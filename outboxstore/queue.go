@@ -94,7 +94,7 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 	}
 
 	s := &queueStatements{
-		claimNextKeys:          claim("claim_marked", "claim_bounded", "claim"), // the last is from an earlier release
+		claimNextKeys:          claim("claim_marked", "claim_bounded", "claim"), // a custom dialect may have only "claim"
 		claimDueKeys:           claim("claim_due_keys"),
 		takesMaxBytes:          t.db.Has("claim_marked") || t.db.Has("claim_bounded"),
 		takesKeyMark:           t.db.Has("claim_marked"),

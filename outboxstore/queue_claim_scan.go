@@ -325,7 +325,7 @@ func (c *unfilteredClaim) leaseMany(
 		return found, err
 	}
 
-	// Finding keys by due time requires the indexes of migration 5.
+	// Finding keys by due time requires the optional indexes on outbox_messages (migration 5).
 	if q.sql.claimDueKeys.name != sqlrun.NoStatement {
 		c.canFindByDueTime, err = q.db.HasOptionalIndexes(ctx)
 		if err != nil {

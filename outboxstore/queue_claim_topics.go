@@ -27,8 +27,9 @@ import (
 // Rows from other processes or joined transactions, scheduled rows, retries and expired leases can wait for those
 // steps.
 //
-// With the indexes of migration 5, both steps skip the backlog of the excluded topics. A search still reads excluded
-// rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a search holds the write lock.
+// With the optional indexes on outbox_messages (migration 5), both steps skip the backlog of the excluded topics. A
+// search still reads excluded rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a search
+// holds the write lock.
 func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
 	if !q.sql.canFilter {
 		return nil, errDialectCannotFilter

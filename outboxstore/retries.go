@@ -119,8 +119,8 @@ func (r *sqlRetries) recordInOptionalTables(ctx context.Context, list []wireLeas
 // Attempts returns the errors of a message's last 10 rejections, newest first. They are kept after
 // the message is requeued, published or discarded, until [Store.Purge] deletes them.
 //
-// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
-// if the database role cannot read its tables.
+// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3, which adds inbox_schema_attempts, is
+// not applied, or if the database role cannot read its tables.
 func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.Attempt, error) {
 	if err := s.validateOutbox(); err != nil {
 		return nil, err

@@ -11,9 +11,9 @@ import (
 )
 
 // A rejection is unclassified if the publisher's error does not say whether the message or the broker is at fault. An
-// outbox row counts all of its rejections together. The table of migration 7 records how many of them were
-// unclassified, so that the forwarder can exempt those from its default limit of 5 rejections, at which a row becomes
-// dead. If the table or its privileges are missing, nothing is exempt.
+// outbox row counts all of its rejections together. The table outbox_messages_unclassified (migration 7) records how
+// many of them were unclassified, so that the forwarder can exempt those from its default limit of 5 rejections, at
+// which a row becomes dead. If the table or its privileges are missing, nothing is exempt.
 //
 // The statements are in outbox_unclassified.sql.
 

@@ -11,7 +11,7 @@ import (
 
 // mark records that a row in the state [Forwarded], which normally means published, was canceled or erased. A canceled
 // row has that state so that no version of this library publishes it, not even one that predates Cancel. Only its mark,
-// in a table of migration 3, distinguishes it from a published row.
+// in outbox_messages_marks (migration 3), distinguishes it from a published row.
 type mark struct{ canceled, erased bool }
 
 // readMarks returns the marks of the given rows by sequence number. It reads them in the transaction of ctx if there is

@@ -90,8 +90,8 @@ func (t *sqlTable) staleSequenceError() error {
 	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
 }
 
-// optionalTables holds the tables of migrations 3, 7 and 8 that several components use. A database may
-// lack them. The fields are nil in an inbox queue.
+// optionalTables holds the tables for operator controls and publish errors (migrations 3, 7 and 8) that several
+// components use. A database may lack them. The fields are nil in an inbox queue.
 type optionalTables struct {
 	marks              *optional.Feature       // which rows were canceled or erased; see [mark]
 	unclassifiedCounts *optional.Feature       // how many of a row's rejections were not blamed on the message

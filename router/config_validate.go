@@ -20,7 +20,7 @@ import (
 func (c Config) validate(store storeFeatures) error {
 	p := pipeline.Problems{Prefix: "router: "}
 
-	// These errors have their own prefixes, and are listed before those of p.
+	// These errors have their own prefixes, and are listed before the errors collected in p.
 	errs := []error{
 		c.EnableInbox.validate("EnableInbox"),
 		c.EnableOutbox.validate("EnableOutbox"),

@@ -248,6 +248,8 @@ func (r *Router) addRunningHandler(h *handler) error {
 
 // removeRunningHandler removes h from the running handlers. That frees its consumer name, so that a stopped handler can
 // be added again.
+//
+// It is called when the handler's subscription ends, or its start is aborted.
 func (r *Router) removeRunningHandler(h *handler) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

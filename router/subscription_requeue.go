@@ -17,6 +17,13 @@ import (
 // NoRequeueOnNack. While the subscription lasts, a message stays unacked instead of being nacked. When it
 // ends, the message is stored in the retry queue, because closing the subscriber would nack it too. If
 // that is impossible, the router closes the subscriber's connection, so that the broker requeues the message.
+//
+// Three conditions describe such a subscriber:
+//
+//   - transport.CannotRequeue(): a nack can remove a message from its queue, and there is no Requeue method to use
+//     instead. The router then holds or stores messages.
+//   - transport.Disconnect != nil: the router can close the subscriber's connection. Only watermill-amqp has this.
+//   - plan.requeuesByDisconnect(): the router can close the connection, and there is no Requeue method to prefer.
 
 // expectsRedelivery reports whether the router relies on the broker to deliver a message again after err. That is so
 // after a transient error, and after every error if [pipeline.Stages.RequeueAll] is set.
@@ -40,9 +47,13 @@ func (h *handler) localRedelivery() pipeline.RerunPolicy {
 	return r
 }
 
-// cannotRequeue reports whether every nack can remove a message from its queue. Code inside the subscriber's wrappers
-// asks the router, because only the router knows which properties the outer wrappers and Configure declare. It returns
-// false once the router's Subscribe call has returned. It implements [transport.Handshake.CannotRequeue].
+// cannotRequeue reports whether every nack can remove a message from its queue. It implements
+// [transport.Handshake.CannotRequeue]. The subscriber from [Parallel] asks during its Subscribe call, to decide whether
+// it may nack its last messages. It cannot see the properties that outer wrappers and Configure declare.
+//
+// Once the router's Subscribe call has returned, the result is false. Message contexts inherit the handshake, so a
+// later call comes from a handler's own Subscribe with such a context, which this subscription's properties do not
+// describe.
 func (s *subscription) cannotRequeue() bool {
 	if s.request.returned.Load() {
 		return false
@@ -79,8 +90,8 @@ func (s *subscription) cancelUnstarted() {
 		return
 	}
 
-	// During startup or shutdown, Run is about to close the subscriber, which could nack a prefetched
-	// message before the router receives it.
+	// A handler that cannot start during startup ends Run, so Run is about to close the subscriber, as in any shutdown.
+	// That could nack a prefetched message before the router receives it.
 	if !s.router.IsRunning() || s.router.isClosing() {
 		s.plan.transport.Disconnect()
 	}
@@ -115,8 +126,9 @@ func (s *subscription) registerAsDiscarding() {
 }
 
 // awaitDiscarding must be called before the subscribers are closed. It waits until the discarding
-// subscriptions have ended, and disconnects those that outlast the timeout. An earlier disconnect is not
-// enough, because watermill-amqp reconnects, and can receive a message although its context is canceled.
+// subscriptions have ended, and disconnects those that outlast the timeout. The disconnect in cancelUnstarted,
+// requeueByDisconnect or disconnectIfUnsettled is not enough, because watermill-amqp reconnects, and can receive a
+// message although its context is canceled.
 func (r *Router) awaitDiscarding(timeout time.Duration) {
 	r.mu.Lock()
 	subscriptions := slices.Clone(r.discardingSubscriptions)
@@ -144,8 +156,8 @@ func (s *subscription) requeueOrRetain(msg *message.Message) {
 	s.requeue(msg)
 }
 
-// storeRemainingTimeout limits storeRemaining. It is shorter than the margin by which Watermill's close timeout
-// exceeds Config.CloseTimeout.
+// storeRemainingTimeout limits storeRemaining. It is shorter than closeMargin in router.go, the 5 seconds by which
+// Watermill's close timeout exceeds Config.CloseTimeout.
 const storeRemainingTimeout = 4 * time.Second
 
 // storeRemaining keeps a subscriber that cannot requeue from losing its last messages, and does nothing for other

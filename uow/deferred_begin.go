@@ -41,13 +41,14 @@ func (t *ownTx) txOptions() sql.TxOptions {
 // separately, so a handler never receives a driver transaction that has not begun.
 type deferredConn struct {
 	tx       *tx
-	ctx      context.Context // Do's context; a statement's shorter deadline must not cancel BEGIN
+	ctx      context.Context // Do's context, for a BEGIN that is sent separately; see ensureBegun
 	reserved Reserved        // the pooled connection on which BEGIN will be sent
 	conn     Conn            // nil until first use; unopenedConn if the transaction never began
 }
 
-// Query sends a pending BEGIN in the same round trip as the query. Both then use ctx, not d.ctx. If only the query
-// fails, the transaction has still begun, so Query stores it for the rollback.
+// Query sends a pending BEGIN in the same round trip as the query. One round trip has one context, so both use ctx, and
+// the query's deadline also applies to BEGIN. If only the query fails, the transaction has still begun, so Query stores
+// it for the rollback.
 func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
 	if d.conn != nil {
 		return d.conn.Query(ctx, query, args...)
@@ -80,6 +81,8 @@ func (d *deferredConn) Native() any {
 
 // ensureBegun sends BEGIN unless it has already been attempted. It also returns an error if an earlier BEGIN has
 // failed, or if the connection was released without one.
+//
+// It uses d.ctx, so that a statement's shorter deadline does not cancel this separate BEGIN.
 func (d *deferredConn) ensureBegun() error {
 	if d.conn == nil {
 		conn, err := d.reserved.Begin(d.ctx)

@@ -106,7 +106,7 @@ func (c *virtualConn) withPinnedConn(ctx context.Context, fn func() error) (err 
 		// After a restart of the server, all idle connections of the real pool are stale. On ErrBadConn, database/sql
 		// retries the call a few times, the last time on a new connection. Here that is a new virtual connection, which
 		// would take another stale one from the real pool, so the call would fail. The stale connections are therefore
-		// removed before the retry, beginning with that of c.
+		// removed before the retry, beginning with the real connection that c holds.
 		c.endCheckout()
 
 		// Each failed ping discards one stale connection. The first success shows that the pool works again.

@@ -31,6 +31,8 @@ type connLimit struct {
 type semaphore struct{ slots atomic.Pointer[chan struct{}] }
 
 // resize replaces the semaphore with an empty one of n slots. Slots that are already taken do not count against it.
+//
+// Only [connLimit.moveFrom] calls it, while other calls may hold slots or wait for them.
 func (s *semaphore) resize(n int) {
 	slots := make(chan struct{}, n)
 	s.slots.Store(&slots)
@@ -47,27 +49,31 @@ func (s slot) release() {
 	}
 }
 
-// moveFrom moves the connection limit of db to l, and leaves db itself unlimited.
-func (l *connLimit) moveFrom(db *sql.DB) {
+// moveFrom moves the connection limit of virtualDB to l, and leaves virtualDB itself unlimited. virtualDB is the
+// ambient database, not the real pool.
+//
+// [virtualConn.ResetSession] calls it when a connection is reused and virtualDB has a limit, so it runs after each
+// SetMaxOpenConns with which the application sets one. A dry run does not call it.
+func (l *connLimit) moveFrom(virtualDB *sql.DB) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	n := db.Stats().MaxOpenConnections
+	n := virtualDB.Stats().MaxOpenConnections
 	if n == 0 { // a concurrent call has already moved the limit
 		return
 	}
 
 	l.statements.resize(n)
 	l.prepares.resize(n)
-	db.SetMaxOpenConns(0)
+	virtualDB.SetMaxOpenConns(0)
 	// SetMaxOpenConns(n) had also lowered the idle limit to n. An idle virtual connection holds no real one, so it
 	// needs no limit.
-	db.SetMaxIdleConns(math.MaxInt)
+	virtualDB.SetMaxIdleConns(math.MaxInt)
 
 	// Raising the limit does not wake the calls that already wait for a virtual connection. database/sql opens
 	// connections for them only when a connection is discarded, so discard one.
 	go func() {
-		if spare, err := db.Conn(context.Background()); err == nil {
+		if spare, err := virtualDB.Conn(context.Background()); err == nil {
 			discard(spare)
 		}
 	}()

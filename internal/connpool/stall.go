@@ -5,7 +5,9 @@ import (
 	"time"
 )
 
-// This file detects periods in which no handler transaction begins or ends, and reports them.
+// This file detects periods in which no handler transaction begins or ends, and reports them. A request is admitted
+// from the time it gets a slot until it is released. Its transaction is open only once it has a connection and has
+// begun.
 
 const (
 	stallCheckInterval = time.Second
@@ -28,7 +30,7 @@ type Stall struct {
 	Exhausted bool
 	// Pool is the current state of the pool.
 	Pool Stats
-	// Open is the number of open handler transactions.
+	// Open is the number of handler transactions that have begun and not yet ended.
 	Open int
 	// Waiting is the number of handler transactions that are waiting for a slot or a connection.
 	Waiting int
@@ -36,7 +38,7 @@ type Stall struct {
 	Consumers []string
 }
 
-// stallDetector is the state of the stall detection. Its timer runs only while requests are open.
+// stallDetector is the state of the stall detection. Its timer runs only while the gate has admitted requests.
 type stallDetector struct {
 	timer        *time.Timer
 	lastProgress time.Time // when a transaction last began or ended
@@ -54,8 +56,8 @@ func (g *Gate) startStallTimer() {
 	}
 }
 
-// stopStallTimer stops the checks when the last open request is released. It resets fullSince, because no check will
-// notice if the pool stops being full. The caller holds g.mu.
+// stopStallTimer stops the checks when the last admitted request is released. It resets fullSince, because no check
+// will notice if the pool stops being full. The caller holds g.mu.
 func (g *Gate) stopStallTimer() {
 	g.stalls.timer.Stop()
 	g.stalls.timer = nil

@@ -58,6 +58,8 @@ func NewStandby(group string) *Standby {
 
 // sendReportsThrough makes s send its reports through n, for the queue with the given token. The reports are merged
 // and sent in the background, or dropped if the server does not allow NOTIFY.
+//
+// [Notifier.Watch] calls it when it adds the watcher that has s.
 func (s *Standby) sendReportsThrough(ctx context.Context, n *Notifier, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

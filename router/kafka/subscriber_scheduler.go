@@ -286,6 +286,8 @@ func (s *scheduler) endWithoutAck(r *record) {
 }
 
 // requeue lets a failed record start again.
+//
+// scheduleRedelivery calls it when the delay after a nack has passed.
 func (s *scheduler) requeue(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

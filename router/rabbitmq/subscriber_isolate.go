@@ -86,6 +86,9 @@ func (q *subscription) isolateUndecodable(cause error) {
 
 // closeDedicatedConnection closes the subscription's dedicated connection, if any, and returns to the shared
 // connection.
+//
+// It is called when the subscription ends or fails to start, and when that connection is lost with no single fetches
+// left.
 func (q *subscription) closeDedicatedConnection() {
 	s := q.subscriber
 	if q.connection == s.connection {

@@ -17,7 +17,7 @@ import (
 // run with effects, that row must be retained instead; see [delivery.Effects].
 
 // callAndDetectWrites calls describe, which runs the function that the application has passed to Intake. It records an
-// effect if describe writes in the handler's transaction, which is that of ctx.
+// effect if describe writes in the handler's transaction, which ctx carries.
 //
 // Such functions often read, for example to look up a tenant, and only the database can tell a read from a write.
 // callAndDetectWrites therefore compares the session's count of writes before the first use of the transaction and

@@ -28,8 +28,8 @@ type Policy struct {
 	errs         []error  // an error for each recorded risk, if Strict is set
 }
 
-// Accepting returns a policy for one handler, which accepts the given events in addition to those of p. It records
-// its risks in the router's policy, so they still fail the router's startup.
+// Accepting returns a policy for one handler, which accepts the given events in addition to the events that p accepts.
+// It records its risks in the router's policy, so they still fail the router's startup.
 func (p *Policy) Accepting(events []string) *Policy {
 	return &Policy{
 		Strict:   p.Strict,

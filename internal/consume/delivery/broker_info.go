@@ -12,7 +12,9 @@ type BrokerInfo struct {
 	// Unreadable is set if the marshaler could not decode the message.
 	Unreadable *Unreadable
 	// NearDeliveryLimit asks the router to store the message and ack it without running the handler, because the
-	// message is close to the broker's delivery limit; see transport.Rescue.
+	// message is close to the broker's delivery limit; see transport.Rescue. The router copies it to
+	// [Delivery.NearDeliveryLimit], which it also sets at shutdown, whatever the limit is, if the subscriber cannot
+	// requeue.
 	NearDeliveryLimit bool
 	// IsOrderedByKey is set if the subscriber has ordered the message by OrderingKey. The router then warns if it later
 	// computes another ordering key for the message.

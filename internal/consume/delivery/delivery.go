@@ -97,8 +97,8 @@ type Pipeline struct {
 	// messages behind the failed one. It is set only for messages from a broker.
 	Ordering OrderingPlan
 	// NearDeliveryLimit is set if the message must be stored in the inbox before it is handled, because it is
-	// close to the broker's delivery limit. When a subscription ends, it is also set for the last messages of a
-	// subscriber that cannot requeue them.
+	// close to the broker's delivery limit. At shutdown, or when a handler stops, the router also sets it for the last
+	// messages of a subscriber that cannot requeue them, whatever their delivery count is.
 	NearDeliveryLimit bool
 	// AckIfStoredUnchanged is set for a redelivery from a subscriber that orders by key. If the inbox already stores the
 	// unchanged message, the redelivery is acked without running the handler. Later messages may have run since, so
@@ -178,8 +178,8 @@ func OfMessage(msg *message.Message) *Delivery {
 	return nil
 }
 
-// bindAndMatchHandler reports whether msg is on its way to the handler of d. If d has no handler yet, it binds d to
-// that of msg.
+// bindAndMatchHandler reports whether msg is on its way to the handler of d. If d has no handler yet, it binds d to the
+// handler that the context of msg names.
 func (d *Delivery) bindAndMatchHandler(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
 	return d.bindHandler(handler) == handler

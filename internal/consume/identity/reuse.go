@@ -179,8 +179,8 @@ func (p *ReuseDetector) MayDiffer(s TrackedDelivery, d *delivery.Delivery) bool 
 // deliveries of the ID, because one of them may have committed without having called EndDelivery yet. Call EndDelivery
 // for s first, or AwaitAndCompare can wait for its own delivery.
 //
-// If certain is true, this process has handled the ID, and differs says whether it did so with another payload than
-// that of s. Otherwise any payload may be the handled one, and differs means nothing.
+// If certain is true, this process has handled the ID, and differs says whether it did so with a payload other than the
+// one that s tracks. Otherwise any payload may be the handled one, and differs means nothing.
 func (p *ReuseDetector) AwaitAndCompare(s TrackedDelivery) (differs, certain bool) {
 	if s == (TrackedDelivery{}) {
 		return true, false // an untracked delivery cannot be compared, so the result is not certain

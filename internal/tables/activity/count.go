@@ -1,7 +1,7 @@
 // Package activity records what consumers and the outbox have done: message counts over time, and
-// the errors of each message's last attempts. Both need the tables of migration 3, and neither
-// affects the delivery of messages. It also stores the heartbeats of processes, the deliveries that
-// exceed HandleTimeout, and the publish errors that are not rejections.
+// the errors of each message's last attempts. Both need their tables, inbox_schema_activity and inbox_schema_attempts
+// (migration 3), and neither affects the delivery of messages. It also stores the heartbeats of processes, the
+// deliveries that exceed HandleTimeout, and the publish errors that are not rejections.
 package activity
 
 import (
@@ -124,6 +124,7 @@ func (ts *tallies) getOrAdd(name string) *tally {
 	return all[name]
 }
 
+// takeAndReset returns the counts and sets them to zero. [recorder.flush] calls it for each tally on every flush.
 func (t *tally) takeAndReset() (c Counts) {
 	for kind := range c {
 		c[kind] = t[kind].Swap(0)

@@ -34,8 +34,8 @@ const (
 )
 
 // A Reporter writes the heartbeats of one router. They omit handlers without an inbox. Without
-// migration 6 or privileges on its table, the router still runs, even with Strict, and heartbeats
-// start once the table is available. The same applies to migration 8 and the reports.
+// inbox_schema_routers (migration 6) or privileges on it, the router still runs, even with Strict, and heartbeats
+// start once the table is available. The same applies to inbox_schema_reports (migration 8) and the reports.
 type Reporter struct {
 	Work   *uow.UnitOfWork
 	Logger watermill.LoggerAdapter
@@ -156,8 +156,8 @@ func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Dur
 
 	w.lastSuccessAt = began
 
-	// The heartbeat can succeed without its report, for example if migration 8 is missing. savedReport then
-	// stays unchanged, so the next write includes the report again.
+	// The heartbeat can succeed without its report, for example if inbox_schema_reports (migration 8) is missing.
+	// savedReport then stays unchanged, so the next write includes the report again.
 	if progress.reportWritten.Load() {
 		w.savedReport = heartbeat.Report
 	}

@@ -40,8 +40,8 @@ type Overrun struct {
 	Running  time.Duration // how long the delivery has been running
 }
 
-// Overruns stores the overruns of all processes. It needs migration 9. Its writes do not depend on
-// heartbeats, because an inbox subscriber can run without package router.
+// Overruns stores the overruns of all processes. It needs inbox_stored_overruns (migration 9). Its writes do not depend
+// on heartbeats, because an inbox subscriber can run without package router.
 type Overruns struct {
 	feature  *optional.Feature
 	warnOnce sync.Once // only the first failed write is logged
@@ -72,8 +72,8 @@ func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger wa
 		err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
 			return t.Write(ctx, id, current, prune)
 		})
-		// The table is unavailable, so nothing was written. The loop continues, because migration 9 may still be
-		// applied.
+		// The table is unavailable, so nothing was written. The loop continues, because migration 9, which adds
+		// inbox_stored_overruns, may still be applied.
 		if errors.Is(err, errors.ErrUnsupported) {
 			continue
 		}

@@ -13,8 +13,8 @@ import (
 )
 
 // A heartbeat is the row that a process renews to show that it is alive. Its report holds further facts about the
-// process, in a table that migration 8 adds. A database can have the heartbeats without that table, so heartbeats
-// are read and written without reports while it is unavailable.
+// process, in the table inbox_schema_reports (migration 8). A database can have the heartbeats without that table, so
+// heartbeats are read and written without reports while it is unavailable.
 
 const (
 	reportsFile = "reports.sql"

@@ -74,7 +74,7 @@ func (f *Feature) FirstAvailable(names ...string) string { return f.runner().Fir
 // Do calls fn in a transaction in which table scans are disabled; see package sqlrun. The transaction depends on ctx:
 //
 //   - If ctx carries none, Do begins one with opts, and may call fn more than once.
-//   - If ctx carries that of [sqlrun.Runner.InSharedReadTx], fn runs directly in it. If a missing table aborts that
+//   - If ctx carries the transaction of [sqlrun.Runner.InSharedReadTx], fn runs directly in it. If a missing table aborts that
 //     transaction, InSharedReadTx repeats its reads without one.
 //   - If ctx carries any other, fn runs in a savepoint, so that a missing table does not abort that transaction.
 //

@@ -14,10 +14,10 @@ import (
 
 // This file has two ways to keep statements on their indexes. It changes PostgreSQL's planner settings for a
 // transaction, so that table scans are disabled. It also replaces a statement with its "_indexed" variant if the
-// optional indexes of migration 5 exist.
+// optional indexes on inbox_stored and outbox_messages (migration 5) exist.
 
-// IndexedSuffix ends the name of a statement that replaces another once the indexes of migration 5
-// exist. Both statements have the same arguments and results.
+// IndexedSuffix ends the name of a statement that replaces another once the optional indexes on inbox_stored and
+// outbox_messages (migration 5) exist. Both statements have the same arguments and results.
 const IndexedSuffix = "_indexed"
 
 // recheckAfter is how long the presence of the indexes, and the finding that tables are large, are cached.
@@ -179,8 +179,8 @@ func (r *Runner) WithoutScansThenRestore(fn func(context.Context) error) func(co
 	}
 }
 
-// HasOptionalIndexes reports whether the indexes of migration 5 exist. It caches the answer. When the cached answer has
-// expired, it runs a query, in the transaction of ctx if there is one.
+// HasOptionalIndexes reports whether the optional indexes on inbox_stored and outbox_messages (migration 5) exist. It
+// caches the answer. When the cached answer has expired, it runs a query, in the transaction of ctx if there is one.
 func (r *Runner) HasOptionalIndexes(ctx context.Context) (indexed bool, err error) {
 	if r.planner.sql["has_indexes"] == "" {
 		return false, nil
@@ -213,10 +213,10 @@ func (r *Runner) HasOptionalIndexes(ctx context.Context) (indexed bool, err erro
 	return indexed, nil
 }
 
-// LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to be missing. It is
-// not the negation of [Runner.HasOptionalIndexes]: it returns false after an error and for a dialect without such
-// indexes, so that the router's startup warns only if a migration would help. It uses a separate transaction, so that
-// an ignored error cannot abort a transaction in ctx.
+// LacksIndexes reports whether the dialect can use the optional indexes on inbox_stored and outbox_messages (migration
+// 5), and they are known to be missing. It is not the negation of [Runner.HasOptionalIndexes]: it returns false after
+// an error and for a dialect without such indexes, so that the router's startup warns only if a migration would help.
+// It uses a separate transaction, so that an ignored error cannot abort a transaction in ctx.
 func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	if r.planner.sql["has_indexes"] == "" {
 		return false
@@ -234,9 +234,9 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	return !indexed
 }
 
-// runVariant calls run with the SQL of the named statement, or of its "_indexed" variant if the indexes of migration 5
-// exist. It may run a query first, as [Runner.HasOptionalIndexes] does. It calls run a second time, with the plain
-// statement, if the variant fails for a missing index.
+// runVariant calls run with the SQL of the named statement, or of its "_indexed" variant if the optional indexes on
+// inbox_stored and outbox_messages (migration 5) exist. It may run a query first, as [Runner.HasOptionalIndexes] does.
+// It calls run a second time, with the plain statement, if the variant fails for a missing index.
 func runVariant[T any](
 	ctx context.Context, r *Runner, name string, run func(query string) (T, error),
 ) (result T, err error) {

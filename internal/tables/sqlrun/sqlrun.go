@@ -29,9 +29,9 @@ type Scan = sqlrows.Scan
 
 // A Runner runs statements by name. It is safe for concurrent use.
 type Runner struct {
-	// TrustIndexes extends how long [Runner.HasOptionalIndexes] caches that the indexes of migration 5 exist. A value
-	// up to the default of 10 seconds has no effect. The console sets it, so that an open page does not check the
-	// indexes at every refresh.
+	// TrustIndexes extends how long [Runner.HasOptionalIndexes] caches that the optional indexes on inbox_stored and
+	// outbox_messages (migration 5) exist. A value up to the default of 10 seconds has no effect. The console sets it,
+	// so that an open page does not check the indexes at every refresh.
 	TrustIndexes time.Duration
 
 	work    *uow.UnitOfWork
@@ -41,7 +41,7 @@ type Runner struct {
 }
 
 // New returns a runner for the statements in files. It does not query the database. If work is invalid
-// or a file cannot be loaded, every statement fails with [Runner.Err].
+// or a file cannot be loaded, every statement except [NoStatement] fails with [Runner.Err].
 func New(work *uow.UnitOfWork, files ...string) *Runner {
 	r := &Runner{work: work, sql: dialect.Queries{}, err: work.Validate()}
 	if r.err != nil {
@@ -87,6 +87,9 @@ func (r *Runner) Has(names ...string) bool {
 
 // FirstAvailable returns the first of the statements that the dialect has, or [NoStatement]. Call it when a component
 // is built.
+//
+// The statements of a file that failed to load count as missing, and running NoStatement does not report that failure.
+// Only [Runner.Err] tells the two cases apart.
 func (r *Runner) FirstAvailable(names ...string) string {
 	for _, name := range names {
 		if r.Has(name) {

@@ -28,8 +28,8 @@ const (
 
 // FilterScan is the scan position of the claims that use one topic filter.
 //
-// A query for the selected rows may read all excluded rows, in particular without the indexes of
-// migration 5, and an outage of another forwarder's broker can leave many of those. Full claims and
+// A query for the selected rows may read all excluded rows, in particular without the optional indexes on
+// outbox_messages (migration 5), and an outage of another forwarder's broker can leave many of those. Full claims and
 // searches therefore run less often the longer they take. Between them, a claim reads only these rows:
 //
 //   - Rows without an ordering key that are due near or after the mark.
@@ -251,6 +251,8 @@ func (s *FilterScan) Rewind(due int64) {
 
 // rewindKeys makes the next search for rows with an ordering key include the sequence number seq; see
 // [keyMark.rewind]. It locks s.mu.
+//
+// [Set.RewindForRelease] calls it for released rows whose topics the scan's filter may select.
 func (s *FilterScan) rewindKeys(seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

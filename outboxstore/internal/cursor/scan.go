@@ -217,7 +217,7 @@ func (s *Scan) ResumeAfter(rows []Row) {
 }
 
 // RepeatFull makes the next claim search all due rows and expired leases instead of resuming where
-// the last claim stopped. It is called when such a full search ended early at its byte limit,
+// the last claim stopped. It is called when such a full claim ended early at its byte limit,
 // because a resumed claim would miss the rows that were left over.
 func (s *Scan) RepeatFull() {
 	s.mu.Lock()

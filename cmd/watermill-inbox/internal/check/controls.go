@@ -92,7 +92,7 @@ func describeLostFeatures(features map[string]featureTable, missing []string) st
 		}
 	}
 
-	// A privilege without an effect is on a table of migration 3 or 4.
+	// A privilege without an effect is on a table for operator controls or recurring messages (migration 3 or 4).
 	if len(effects) < len(missing) {
 		return ""
 	}
@@ -108,7 +108,7 @@ func optionalTablesExcept(names dialect.Names, absent []string) []tableWithColum
 
 const (
 	optionalTablesCheck = "operator controls"
-	// lostControls ends the cause of a warning about the tables of migration 3.
+	// lostControls ends the cause of a warning about the tables for operator controls (migration 3).
 	lostControls = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
 )
 
@@ -130,7 +130,8 @@ func checkOptionalTables(ctx context.Context, db *database.DB) (found []Finding)
 	if len(absent) > 0 {
 		found = append(found, missingMigrationWarning(db, absent))
 
-		// An absent table that is not a feature table belongs to migration 3 or 4. Privileges are then not checked.
+		// An absent table that is not a feature table serves operator controls or recurring messages (migration 3 or
+		// 4). Privileges are then not checked.
 		if _, isFeatureTable := features[absent[0]]; !isFeatureTable {
 			return found
 		}

@@ -34,8 +34,9 @@ func readWriteGrants(db *database.DB, tables []tableWithColumn) []string {
 }
 
 // scriptWithOptionalGrants joins the required grants in statements into a script. It appends the grants on the optional
-// tables that exist, including the throttle tables, so that one script fixes all privileges. If migration 3 or 4 is
-// missing, it appends only the grants on the throttle tables, which have a separate migration.
+// tables that exist, including the throttle tables, so that one script fixes all privileges. If a table for operator
+// controls or recurring messages (migration 3 or 4) is missing, it appends only the grants on the throttle tables,
+// which have a separate migration.
 //
 // The optional grants come last, so that the required grants have already run if an optional one fails.
 func scriptWithOptionalGrants(ctx context.Context, db *database.DB, statements []string) string {

@@ -204,8 +204,8 @@ func (l storedList) candidateNumbers(ctx context.Context, db *database.DB) ([]in
 
 	switch l {
 	case stateCanceled:
-		// inbox_canceled returns the rows that have a cancellation mark. The table of marks needs migration 3. If
-		// that table is unavailable, the list is empty.
+		// inbox_canceled returns the rows that have a cancellation mark. The table inbox_stored_marks needs migration
+		// 3. If that table is unavailable, the list is empty.
 		seqs, err := query("console_marks.sql", "inbox_canceled")
 		return seqs, optional.IgnoreUnsupported(err)
 	case stateEdited:

@@ -14,7 +14,8 @@ import (
 // processed or published. A message without a mark has no entry in the result. Callers pass at most one page of
 // numbers.
 //
-// If migration 3 is missing or the role cannot read its tables, the error matches errors.ErrUnsupported.
+// If inbox_stored_marks or outbox_messages_marks (migration 3) is missing or the role cannot read it, the error matches
+// errors.ErrUnsupported.
 func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []int64) (map[int64]msgrow.Mark, error) {
 	marks := map[int64]msgrow.Mark{}
 	if len(seqs) == 0 {

@@ -82,7 +82,8 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return nil
 	}
 
-	// The rollback includes migration 3, and drops the data in its tables.
+	// The rollback includes migration 3, and drops the data in its tables: pauses, marks, schedules, activity counts
+	// and attempt errors.
 	if version < controlMigration && current >= controlMigration {
 		app.Notef("WARNING: rolling back migration 3 ends all pauses. The marks of canceled and erased messages are lost, so these messages " +
 			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")
