@@ -22,7 +22,7 @@ func (redeliveryAware) Redelivered(msg *message.Message) bool {
 	return msg.Metadata.Get("again") == "yes"
 }
 
-// redeliveryAwareWrapper adds the Redelivered method of knowing to another subscriber.
+// redeliveryAwareWrapper adds the Redelivered method of redeliveryAware to another subscriber.
 type redeliveryAwareWrapper struct{ message.Subscriber }
 
 func (redeliveryAwareWrapper) Redelivered(msg *message.Message) bool {

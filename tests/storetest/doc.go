@@ -23,5 +23,6 @@
 // register a cleanup function that checks for leaked connections.
 //
 // Each subtest's name starts with the IDs of the guarantees that it checks, such as A1. The
-// guarantees are listed in docs/guarantees.md.
+// guarantees are listed in docs/guarantees.md. Some subtests have nested steps that share their
+// database, so select a whole subtest with -run.
 package storetest

@@ -258,7 +258,7 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 		row, err := store.Read(t.Context(), found[1].Seq)
 		require.NoError(t, err)
 
-		require.Equal(t, outboxstore.Edited, row.State)
+		require.EqualValues(t, "edited", row.State)
 		require.Equal(t, "orders", row.Envelope.Topic)
 		require.Equal(t, "ann", row.By)
 		require.Equal(t, "too large", row.LastError)

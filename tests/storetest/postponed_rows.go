@@ -66,14 +66,15 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	assert.WithinDuration(t, time.Now().Add(never), row.Envelope.DueAt, time.Minute)
 	assert.WithinDuration(t, time.Now(), row.FailedAt, time.Minute)
 
-	_, err = store.ReadWaiting(t.Context(), unknownSeq)
+	const missingSeq = 999 // fits the 32-bit column of a custom dialect
+	_, err = store.ReadWaiting(t.Context(), missingSeq)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)
 
 	// An expired lease does not protect a message. The literal is in the past as a date and as microseconds.
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored
 		SET state = 'leased', receipt = 'r', lease_owner = 'crashed', lease_until = '20000101'
 		WHERE message_id IN ('m1', 'elsewhere')`))
-	changed, err := store.GiveUp(t.Context(), row.Seq, unknownSeq)
+	changed, err := store.GiveUp(t.Context(), row.Seq, missingSeq)
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 2, Changed: 1}, changed)
 

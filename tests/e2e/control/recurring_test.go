@@ -38,7 +38,9 @@ func (r *recurringReplicas) start(service string, schedules ...router.Recurring)
 		Forwarder: outboxstore.ForwarderConfig{DeleteForwarded: true, Poll: time.Hour},
 	}, r.log)
 	require.NoError(r.t, err)
-	return runUntilCanceled(r.t, replica)
+
+	// The call does not wait for startup, so that replicas race for a schedule's progress row.
+	return topicRun(r.t, replica.Run)
 }
 
 // runFor runs one replica for d, on the fake clock.
