@@ -16,16 +16,29 @@ import (
 // grants listed in docs/security.md.
 type role struct{ name, grants string }
 
-// newRole creates a role. The role and its objects are dropped when the test ends.
-func newRole(t testing.TB, owner string) role {
-	documented, err := os.ReadFile("../../docs/security.md")
+// documentedGrants is a copy of the statements in docs/security.md. If the suites read the page, they could not be cached.
+const documentedGrants = `GRANT SELECT, INSERT, UPDATE, DELETE ON inbox_messages, inbox_stored, inbox_failures, outbox_messages TO shop;
+GRANT SELECT ON inbox_schema TO shop;
+GRANT USAGE ON SEQUENCE inbox_stored_seq_seq, outbox_messages_seq_seq TO shop;
+GRANT SELECT, INSERT, UPDATE, DELETE ON inbox_schema_pauses, inbox_schema_activity, inbox_schema_attempts,
+  inbox_stored_marks, outbox_messages_marks, outbox_messages_schedules, outbox_messages_recurring,
+  inbox_schema_routers, outbox_messages_unclassified, inbox_schema_reports, outbox_messages_errors,
+  inbox_stored_expiries, inbox_stored_overruns TO shop;
+`
+
+func TestSuitesUseTheDocumentedGrants(t *testing.T) {
+	page, err := os.ReadFile("../../docs/security.md")
 	require.NoError(t, err)
 
-	block := regexp.MustCompile("(?s)```sql\n(GRANT .*?)```").FindSubmatch(documented)
+	block := regexp.MustCompile("(?s)```sql\n(GRANT .*?)```").FindSubmatch(page)
 	require.NotNil(t, block, "docs/security.md shows no GRANT")
+	require.Equal(t, string(block[1]), documentedGrants)
+}
 
+// newRole creates a role. The role and its objects are dropped when the test ends.
+func newRole(t testing.TB, owner string) role {
 	r := role{name: "service_" + strings.ToLower(watermill.NewULID())}
-	r.grants = strings.ReplaceAll(string(block[1]), " TO shop;", " TO "+r.name+";")
+	r.grants = strings.ReplaceAll(documentedGrants, " TO shop;", " TO "+r.name+";")
 	execute(t, owner, "CREATE ROLE "+r.name+" LOGIN PASSWORD 'service'")
 	t.Cleanup(func() { execute(t, owner, "DROP OWNED BY "+r.name+"; DROP ROLE "+r.name) })
 

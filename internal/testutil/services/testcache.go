@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -37,6 +38,13 @@ func (r *Running) Versions(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
+
+		// A container's settings are in compose.yaml, which the linker omits from a test that starts no server.
+		isContainer := server.kind.bin == ""
+		if isContainer {
+			version += fmt.Sprintf(" (container %.4x)", sha256.Sum256(composeFile))
+		}
+
 		versions = append(versions, server.Name()+" "+version)
 	}
 

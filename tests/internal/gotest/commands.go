@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -10,14 +9,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
-// noCache is the flag of "go test" that disables its cache.
-const noCache = "-count=1"
+const (
+	// noCache is the flag of "go test" that disables its cache.
+	noCache = "-count=1"
+
+	// exitTestsFailed is the exit code of a "go test" that has finished, and has reported a failure.
+	exitTestsFailed = 1
+)
 
 // commands returns one "go test" command for each build.
 func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
@@ -98,12 +103,16 @@ func (p packages) command(b build, flags []string) *exec.Cmd {
 // skipPattern returns the pattern of the tests that a build leaves to another tier or build, or "" if there are none.
 func (p packages) skipPattern(b build) string {
 	var patterns []string
-	if p.skip != "" {
-		patterns = append(patterns, p.skip)
-	}
 	if b.cached && len(p.untracked) > 0 {
 		patterns = append(patterns, matchAny(p.untracked))
 	}
+
+	// The tier's pattern comes last. Go stops at the first alternative that matches a test even in part, and a
+	// pattern for subtests, such as otherDrivers, matches every test in part.
+	if p.skip != "" {
+		patterns = append(patterns, p.skip)
+	}
+
 	return strings.Join(patterns, "|")
 }
 
@@ -115,7 +124,7 @@ func (p packages) runCommands(commands map[build]*exec.Cmd, events io.Writer) er
 		run = p.meter.run
 	}
 
-	var failures []error
+	var testsFailed atomic.Pointer[exec.ExitError]
 	for _, cached := range []bool{true, false} {
 		var tests errgroup.Group
 		for b, cmd := range commands {
@@ -125,13 +134,28 @@ func (p packages) runCommands(commands map[build]*exec.Cmd, events io.Writer) er
 
 			cmd.Stdout = &lines{out: events}
 			cmd.Stderr = os.Stderr
-			tests.Go(func() error { return run(cmd) })
+			tests.Go(func() error {
+				var exit *exec.ExitError
+				err := run(cmd)
+				if errors.As(err, &exit) && exit.ExitCode() == exitTestsFailed {
+					testsFailed.Store(exit)
+					return nil
+				}
+				return err
+			})
 		}
 
-		failures = append(failures, tests.Wait())
+		// A command that died may have omitted tests of a package that another command has reported as passed.
+		// The error is not wrapped, because the verdict would take an ExitError for failed tests, and rerun those.
+		if err := tests.Wait(); err != nil {
+			return errors.New("a command ended early: " + err.Error())
+		}
 	}
 
-	return cmp.Or(failures...)
+	if exit := testsFailed.Load(); exit != nil {
+		return exit
+	}
+	return nil
 }
 
 // goTest tests the packages, and passes the events of "go test" to read.

@@ -22,8 +22,8 @@ import (
 //
 // The tests with such inputs run in every run, apart from the other tests of their package.
 
-// repositoryReaders lists the helpers of other packages that read files outside the calling test's directory.
-var repositoryReaders = []string{"testutil.Defaults", "testutil.Pages", "repository.New"}
+// repositoryReaders lists the names of other packages through which a test can reach files outside its directory.
+var repositoryReaders = []string{"os.Getwd", "testutil.Defaults", "testutil.Pages", "repository.New"}
 
 // untrackedTests returns the tests of a package that run the go command or leave the package's directory, directly or
 // through the package's helpers. all is true if such code can run outside a test, as in TestMain.

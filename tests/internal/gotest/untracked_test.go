@@ -2,9 +2,12 @@ package main
 
 import (
 	"crypto/rand"
+	"go/token"
 	"io/fs"
 	"os"
 	"path"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -45,38 +48,92 @@ func TestUntrackedTests(t *testing.T) {
 	}
 }
 
-// Only test files are searched for untracked inputs, so a shared helper with such an input must be listed.
+// Only test files are searched for untracked inputs. If this test finds a new shared helper with such an input, add the
+// helper to repositoryReaders, or state here why Go tracks it.
 func TestSharedHelpersHaveNoUnlistedInput(t *testing.T) {
-	reviewed := []string{
-		"internal/testutil/drivertest/drivertest.go", // reads only the standard library, which is part of the key
-		"internal/testutil/reference/reference.go",   // "go" is the language of a code block
+	reviewed := map[string][]string{
+		// Pages and the type of these methods are in repositoryReaders.
+		"internal/testutil": {"CompareReference", "CompareTables", "CompareText", "Pages"},
+		// It reads only the standard library, which is part of the cache's key.
+		"internal/testutil/drivertest": {"RequireComplete"},
 	}
 
+	// The paths in package services lead from one installed binary to another. The others are programs.
+	notHelpers := regexp.MustCompile(`^(internal/testutil/services|tests/(bench|docs|internal/gotest|e2e/faults/run))$`)
+
+	found := map[string][]string{}
+	for dir, declarations := range sharedDeclarations(t, "internal/testutil", "tests") {
+		exported := slices.DeleteFunc(untrackedNames(declarations), func(name string) bool { return !token.IsExported(name) })
+		if len(exported) > 0 && !notHelpers.MatchString(dir) {
+			found[dir] = slices.Sorted(slices.Values(exported))
+		}
+	}
+
+	assert.Equal(t, reviewed, found)
+}
+
+// sharedDeclarations returns the declarations outside test files under the given directories, by package directory.
+func sharedDeclarations(t *testing.T, roots ...string) map[string][]declaration {
 	repository := os.DirFS("../../..")
-	for _, pattern := range []string{"internal/testutil/*.go", "internal/testutil/*/*.go", "tests/e2e/internal/*/*.go", "tests/storetest/*.go"} {
-		names, err := fs.Glob(repository, pattern)
+	byDirectory := map[string][]declaration{}
+
+	add := func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return err
+		}
+
+		source, err := fs.ReadFile(repository, name)
 		require.NoError(t, err)
-		require.NotEmpty(t, names, pattern)
+		declarations, err := parseDeclarations(testFile{name: name, source: source})
+		require.NoError(t, err)
 
-		for _, name := range names {
-			// The paths in package services lead from one installed binary to another.
-			if strings.HasSuffix(name, "_test.go") || path.Dir(name) == "internal/testutil/services" {
-				continue
-			}
+		byDirectory[path.Dir(name)] = append(byDirectory[path.Dir(name)], declarations...)
+		return nil
+	}
 
-			if hasUntrackedInput(t, repository, name) {
-				assert.Contains(t, reviewed, name, "add the file's exported helper to repositoryReaders, and the file to this list")
-			}
+	for _, root := range roots {
+		require.NoError(t, fs.WalkDir(repository, root, add))
+	}
+	return byDirectory
+}
+
+// One untracked input in a common helper would make most tests of a slow package run every time.
+func TestFewTestsOfASlowPackageAreUntracked(t *testing.T) {
+	found, err := plan{}.list("../../..")
+	require.NoError(t, err)
+	require.NoError(t, found.enableCache())
+
+	// These packages test programs that they build, or the manual.
+	mostlyUntracked := []string{"tests/e2e/cli", "tests/e2e/install", "tests/docs"}
+
+	for _, dir := range slowFirst {
+		if !slices.Contains(mostlyUntracked, dir) {
+			assert.True(t, found.builds[library+"/"+dir].cached, dir)
+			assert.LessOrEqual(t, len(found.untracked[library+"/"+dir]), 10, "%s: %s", dir, found.untracked[library+"/"+dir])
 		}
 	}
 }
 
-func hasUntrackedInput(t *testing.T, repository fs.FS, name string) bool {
-	source, err := fs.ReadFile(repository, name)
+// The test runs the go command, because the order of the alternatives in -skip decides which of them apply.
+func TestEachTestRunsOnceBesideTheTiersSkipPattern(t *testing.T) {
+	root := t.TempDir()
+	require.NoError(t, os.CopyFS(root, fstest.MapFS{
+		"go.mod": {Data: []byte("module " + library + "\n")},
+		"p/p_test.go": {Data: []byte(`package p
+			import "testing"
+			func TestUntracked(t *testing.T) { t.Log("../docs") }
+			func TestTracked(t *testing.T) { t.Run("pgx", func(t *testing.T) { t.Fail() }) }`)},
+	}))
+
+	found, err := plan{skip: core.skip}.list(root)
 	require.NoError(t, err)
-	declarations, err := parseDeclarations(testFile{name: name, source: source})
-	require.NoError(t, err)
-	return len(untrackedNames(declarations)) > 0
+	require.NoError(t, found.enableCache())
+
+	var out strings.Builder
+	r := newReport(&out)
+	require.NoError(t, found.goTest([]string{"-vet=off"}, found.paths, r.read), "%s", &out)
+
+	assert.Equal(t, 2, r.passed)
 }
 
 func TestPackagesThatUseServersAreCached(t *testing.T) {
