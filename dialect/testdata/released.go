@@ -11,7 +11,7 @@ import (
 //go:embed first_release 20a0752
 var released embed.FS
 
-// ReleasedSQL returns the statements of an earlier release, such as "first_release" or "20a0752", for one database.
+// ReleasedSQL returns the statements of an earlier release for one database. Both arguments are names of directories.
 func ReleasedSQL(release, database string) fs.FS {
 	files, err := fs.Sub(released, release+"/"+database)
 	if err != nil {

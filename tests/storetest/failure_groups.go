@@ -189,8 +189,8 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 	g := found.Groups[0]
 	require.Equal(t, "orders", g.Topic)
 	require.Equal(t, "# no exchange #", g.Error)
-	require.EqualValues(t, 2, g.Dead)
-	require.EqualValues(t, 2, g.Failing)
+	require.Equal(t, 2, g.Dead)
+	require.Equal(t, 2, g.Failing)
 
 	t.Run("the tenant and the ordering key are ignored", func(t *testing.T) {
 		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other", OrderingKey: "other"})

@@ -32,7 +32,7 @@ func TestSuitesUseTheDocumentedGrants(t *testing.T) {
 
 	block := regexp.MustCompile("(?s)```sql\n(GRANT .*?)```").FindSubmatch(page)
 	require.NotNil(t, block, "docs/security.md shows no GRANT")
-	require.Equal(t, string(block[1]), documentedGrants)
+	require.Equal(t, documentedGrants, string(block[1]))
 }
 
 // newRole creates a role. The role and its objects are dropped when the test ends.

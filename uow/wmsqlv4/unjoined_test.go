@@ -247,7 +247,7 @@ func TestA16_StoredMessageHasTheSubscribersKindOfTransaction(t *testing.T) {
 			testutil.Run(t, v.Router)
 			_, err := v.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: topic, Envelope: outboxstore.Envelope{Topic: topic, Message: message.NewMessage(s.id(0), nil)}})
 			require.NoError(t, err)
-			testutil.Receive(t, "the handler's commit", handled, testutil.Within(wait), testutil.Showing(v.log.String))
+			_ = testutil.Receive(t, "the handler's commit", handled, testutil.Within(wait), testutil.Showing(v.log.String))
 			s.requireOnce(t, 1)
 		})
 	}

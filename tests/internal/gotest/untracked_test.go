@@ -25,7 +25,7 @@ func TestUntrackedTests(t *testing.T) {
 		wantAll      bool
 	}{
 		{name: "file in the package", source: `func TestA() { read("testdata/a.sql") }`},
-		{name: "file elsewhere", source: `func TestA() { read("../docs/a.md") }; func TestB() {}`, wantTests: []string{"TestA"}},
+		{name: "file elsewhere", source: `func TestA() { read("../a.txt") }; func TestB() {}`, wantTests: []string{"TestA"}},
 		{name: "joined path", source: `func TestA() { read(join("..", "go.mod")) }`, wantTests: []string{"TestA"}},
 		{name: "go command", source: `func TestA() { exec.Command("go", "build") }`, wantTests: []string{"TestA"}},
 		{name: "helper of another package", source: `func TestA() { testutil.Pages(t, "*.md") }`, wantTests: []string{"TestA"}},
