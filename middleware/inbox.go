@@ -320,7 +320,7 @@ func (run *inboxRun) complete(msg *message.Message) error {
 		run.countJoined(msg)
 	}
 
-	return nil
+	return delivery.RehearseCommit(run.ctx, run.key)
 }
 
 // writeBeforeCommit makes the writes that must commit together with the inbox row of key. ctx has the transaction and

@@ -507,7 +507,11 @@ func (h *leasedRun) commitSuccess(msg *message.Message, insertOutgoing func(cont
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}
 
-		return nil, insertOutgoing(ctx)
+		if err := insertOutgoing(ctx); err != nil {
+			return nil, err
+		}
+
+		return nil, delivery.RehearseCommit(ctx, h.key)
 	})
 	return err
 }

@@ -27,6 +27,15 @@ type Gated interface {
 	Gate() *Gate
 }
 
+// SizeOf returns the maximum number of connections of pool, or 0 if it is unlimited or unknown.
+func SizeOf(pool Gated) int {
+	gate := pool.Gate()
+	if gate == nil {
+		return 0
+	}
+	return gate.poolSize()
+}
+
 // gates maps a weak pointer to a pool to its *Gate, so that an unused pool can be collected.
 var gates sync.Map
 

@@ -123,6 +123,13 @@ func (b *broker) fetchNew() []publication {
 	return fresh
 }
 
+// publications returns the log. Its entries never change, and the caller must not change them.
+func (b *broker) publications() []publication {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.log
+}
+
 // published returns copies of all messages that were published to topic.
 func (b *broker) published(topic string) (messages []*message.Message) {
 	b.mu.Lock()

@@ -14,6 +14,7 @@ import (
 // logger writes errors and info lines to the test's log.
 type logger struct {
 	out               *testLog
+	rehearser         *rehearser // decides whether a line fails the test
 	fields            watermill.LogFields
 	temporaryDatabase bool // the database is the harness's own, so its durability does not matter
 }
@@ -24,16 +25,34 @@ type testLog struct {
 	t  testing.TB // nil after cleanup, because logging after the end of a test panics
 }
 
-// newLogger returns a logger that writes to t until the test's cleanup, and then drops all lines. temporaryDatabase is
-// true if the harness has created the database.
-func newLogger(t testing.TB, temporaryDatabase bool) watermill.LoggerAdapter {
+// newTestLog returns a log that writes to t until the test's cleanup, and then drops all lines.
+func newTestLog(t testing.TB) *testLog {
 	out := &testLog{t: t}
 	t.Cleanup(func() {
 		out.mu.Lock()
 		defer out.mu.Unlock()
 		out.t = nil
 	})
-	return logger{out: out, temporaryDatabase: temporaryDatabase}
+	return out
+}
+
+func (l *testLog) print(line string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.t != nil {
+		l.t.Log(line)
+	}
+}
+
+// fail logs line, and marks the test as failed.
+func (l *testLog) fail(line string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.t != nil {
+		l.t.Error(line)
+	}
 }
 
 func (l logger) Error(msg string, err error, fields watermill.LogFields) {
@@ -69,10 +88,10 @@ func (l logger) write(msg string, fields watermill.LogFields) {
 		fmt.Fprintf(&line, " %s=%q", name, fmt.Sprint(fields[name]))
 	}
 
-	l.out.mu.Lock()
-	defer l.out.mu.Unlock()
-
-	if l.out.t != nil {
-		l.out.t.Log(line.String())
+	if finding := l.rehearser.findingInLog(line.String(), fields); finding != "" {
+		l.out.fail(finding)
+		return
 	}
+
+	l.out.print(line.String())
 }

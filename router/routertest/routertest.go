@@ -9,6 +9,8 @@
 //	err = h.Advance(3 * time.Hour)   // runs retries and scheduled messages
 //	dead := h.Dead()
 //
+// [Harness.Rehearse] also checks that the handlers survive a crash just before their commit.
+//
 // The default database needs a driver named "sqlite", which the test must import:
 //
 //	import _ "modernc.org/sqlite"
@@ -37,6 +39,7 @@ import (
 // For contributors: this file has the harness's methods, and setup.go creates it. Continue with schedule.go,
 // which decides what runs next, and step.go, which runs one delivery. clock.go and tables.go simulate the
 // passing of time, and broker.go and queues.go replace the broker and the poll loops.
+// rehearse.go introduces the files of Rehearse.
 
 // Harness is a router with an in-process broker and a manual clock. Create it with [New].
 //
@@ -77,6 +80,8 @@ type Harness struct {
 	t             testing.TB
 	ctx           context.Context // canceled at cleanup, to interrupt handlers
 	timeout       time.Duration   // limits each step; it is the router's CloseTimeout
+	log           *testLog
+	rehearser     rehearser
 	broker        *broker
 	queues        *queues
 	clock         *clock
@@ -240,6 +245,10 @@ func (h *Harness) runCall(fn func() error) error {
 	h.outcomes = callOutcomes{}
 
 	if err := h.startRouter(); err != nil {
+		h.t.Fatalf("routertest: %v", err)
+	}
+
+	if err := h.prepareRehearsals(); err != nil {
 		h.t.Fatalf("routertest: %v", err)
 	}
 

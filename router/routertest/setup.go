@@ -92,7 +92,8 @@ func (h *Harness) setUp(cfg router.Config) error {
 
 	// openStores sets h.DB only if it has created the temporary database.
 	temporary := h.DB != nil
-	logger := newLogger(h.t, temporary)
+	h.log = newTestLog(h.t)
+	logger := logger{out: h.log, rehearser: &h.rehearser, temporaryDatabase: temporary}
 	replacePublishers(&cfg, h.Publisher)
 
 	if temporary { // the temporary database need not be durable
@@ -110,7 +111,7 @@ func (h *Harness) setUp(cfg router.Config) error {
 	}
 
 	// Deliver and Advance return the handlers' errors from the recorded deliveries.
-	h.Router.AddMiddleware(recordDeliveries)
+	h.Router.AddMiddleware(recordDeliveries, h.rehearseDeliveries)
 	if err := h.loadInitialState(); err != nil {
 		return err
 	}

@@ -52,6 +52,15 @@ type recordedDelivery struct {
 // the same key, so the outcome of a retry replaces that of the failure in [callOutcomes].
 type messageKey struct{ handler, topic, uuid string }
 
+// messageKeyOf returns the key of a message that the router is passing to a handler.
+func messageKeyOf(msg *message.Message) messageKey {
+	return messageKey{
+		handler: message.HandlerNameFromCtx(msg.Context()),
+		topic:   message.SubscribeTopicFromCtx(msg.Context()),
+		uuid:    msg.UUID,
+	}
+}
+
 func (id messageKey) String() string {
 	return fmt.Sprintf("handler %q, topic %q, message %q", id.handler, id.topic, id.uuid)
 }
@@ -141,12 +150,7 @@ func recordDeliveries(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		if s, ok := testhook.In[testhook.Step](ctx).(*step); ok {
-			id := messageKey{
-				handler: message.HandlerNameFromCtx(ctx),
-				topic:   message.SubscribeTopicFromCtx(ctx),
-				uuid:    msg.UUID,
-			}
-			r := recordedDelivery{id: id, delivery: delivery.FromContext(ctx)}
+			r := recordedDelivery{id: messageKeyOf(msg), delivery: delivery.FromContext(ctx)}
 
 			s.mu.Lock()
 			if !slices.Contains(s.deliveries, r) { // immediate retries belong to the same delivery

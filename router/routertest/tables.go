@@ -182,7 +182,11 @@ func (t tables) query(ctx context.Context, conn uow.Conn, query string, scan fun
 	if err != nil {
 		return err
 	}
+	return scanAll(rows, scan)
+}
 
+// scanAll calls scan for each row, until scan returns an error. It closes rows.
+func scanAll(rows uow.Rows, scan func(uow.Rows) error) error {
 	for rows.Next() {
 		if err := scan(rows); err != nil {
 			return errors.Join(err, rows.Err(), rows.Close())

@@ -60,6 +60,8 @@ type Delivery struct {
 	inDecorators           atomic.Bool // a broker's message is passing the subscriber decorators
 	decoratorReadTransport atomic.Bool // a decorator has read a context value of the transport
 
+	rehearsal atomic.Pointer[Rehearsal] // set only by package routertest
+
 	bindHandlerOnce sync.Once   // sets handler
 	handlerName     string      // Watermill's name of the handler; see OfMessage
 	parentCache     parentCache // saves lookups in the parent context

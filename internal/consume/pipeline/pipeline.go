@@ -156,13 +156,23 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 		transaction = withoutNil(s.sharedUnlessRedelivered(transaction))
 	}
 
-	stages := withoutNil(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
+	stages := withoutNil(rehearseIfRequested, s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
 	stages = append(stages, transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
 
 	return append(stages, withoutNil(s.RejectOutput, s.DelayOutput, s.aroundHandler)...)
+}
+
+// rehearseIfRequested is the stage that calls [delivery.Rehearsal.InsideMiddlewares]. It does nothing in production.
+func rehearseIfRequested(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if r := delivery.FromContext(msg.Context()).Rehearsal(); r != nil {
+			return r.InsideMiddlewares(msg, next)
+		}
+		return next(msg)
+	}
 }
 
 // pauseAndAttempts is the stage that combines Pause and Attempts, either of which may be nil. Pause is the outer one,

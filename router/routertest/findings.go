@@ -1,0 +1,224 @@
+package routertest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+)
+
+// This file has the rules of [Harness.Rehearse], and the texts of its findings.
+
+// finding is a mistake of a handler.
+type finding struct {
+	problem   string
+	remedy    string
+	exemption string // the field of [Exemptions] that accepts the problem, as Go code
+}
+
+func exemptionOf(field string, names ...string) string {
+	var quoted []string
+	for _, name := range names {
+		quoted = append(quoted, fmt.Sprintf("%q", name))
+	}
+	return fmt.Sprintf("%s: []string{%s}", field, strings.Join(quoted, ", "))
+}
+
+// report fails the test. It omits a finding that another message has already caused in the same handler.
+func (r *rehearsal) report(f finding) {
+	if _, repeated := r.h.rehearser.written.LoadOrStore(r.id.handler+": "+f.problem, true); repeated {
+		return
+	}
+
+	r.h.log.fail(fmt.Sprintf("routertest: %s: %s.\nFix: %s.\nIf this is intended, pass routertest.Exemptions{%s} to Rehearse.",
+		r.id, f.problem, f.remedy, f.exemption))
+}
+
+// reportUnreadable fails the test if a snapshot cannot be read, because the test would otherwise pass unchecked.
+func (r *rehearsal) reportUnreadable(err error) {
+	if r.h.ctx.Err() != nil { // the test has ended
+		return
+	}
+
+	r.report(finding{
+		problem:   "Rehearse cannot read the tables: " + err.Error(),
+		remedy:    "check that the database is open, and that the pool has a free connection besides those of the handler and the test",
+		exemption: exemptionOf("Handlers", r.id.handler),
+	})
+}
+
+func (r *rehearsal) reportDropped() {
+	r.report(finding{
+		problem:   "a middleware acks the retry without calling the handler, so a crash loses the message",
+		remedy:    "remove the middleware that drops it, such as Deduplicator, and leave duplicates to the inbox",
+		exemption: exemptionOf("Handlers", r.id.handler),
+	})
+}
+
+// compareRuns applies the rules to a delivery whose second run has committed.
+func (r *rehearsal) compareRuns() {
+	r.checkKey()
+	r.checkRepeatedWrites()
+	r.checkOmittedWrites()
+	r.checkOutbox()
+	r.checkDirectPublications()
+}
+
+func (r *rehearsal) checkKey() {
+	first := r.first.key
+	second := r.second.key
+	if first.MessageID == second.MessageID && first.Tenant == second.Tenant && first.IdempotencyKey == second.IdempotencyKey {
+		return
+	}
+
+	r.report(finding{
+		problem:   "a retry has another message ID, tenant or idempotency key, so the inbox cannot recognize a duplicate",
+		remedy:    "compute them from the delivered message alone, without a clock or a random value",
+		exemption: exemptionOf("Handlers", r.id.handler),
+	})
+}
+
+// checkRepeatedWrites finds what the second run has committed outside its transaction. The first run may do that,
+// as a leased handler does when it stores its idempotency key before a remote call.
+func (r *rehearsal) checkRepeatedWrites() {
+	for _, t := range r.second.committed.tables {
+		earlier, wasRead := r.first.committed.contents[t.quoted]
+		later := r.second.committed.contents[t.quoted]
+		if !wasRead || earlier.stableSum == later.stableSum {
+			continue
+		}
+
+		f := finding{
+			problem:   fmt.Sprintf("a retry changes the table %s again, outside the transaction", t.label),
+			remedy:    "write in transactional mode, through uow.Tx or uow.Ambient, or make the write idempotent",
+			exemption: exemptionOf("Tables", t.label),
+		}
+
+		// If the run has only updated rows, suggest the narrower exemption.
+		if columns := changedColumns(t, earlier, later); earlier.rows == later.rows && len(columns) > 0 {
+			f.problem = fmt.Sprintf("a retry changes %s again, outside the transaction", strings.Join(columns, ", "))
+			f.exemption = exemptionOf("Columns", columns...)
+		}
+
+		r.report(f)
+	}
+}
+
+// changedColumns returns the stable columns of t whose values differ, as "table.column".
+func changedColumns(t table, earlier, later contents) (names []string) {
+	for _, c := range t.columns {
+		if earlier.columnSums[c.name] != later.columnSums[c.name] {
+			names = append(names, t.label+"."+c.name)
+		}
+	}
+	return names
+}
+
+// rolledBackTables returns the tables that the first run has changed in its transaction.
+func (r *rehearsal) rolledBackTables() (written []table) {
+	for _, t := range r.first.inside.tables {
+		// A transaction with a snapshot, as on MySQL, does not see what its run has committed on another connection.
+		// It then differs from the committed data without having written, so it must also differ from the start.
+		if r.first.inside.differs(r.first.committed, t) && r.first.inside.differs(r.before, t) {
+			written = append(written, t)
+		}
+	}
+	return written
+}
+
+const omissionRemedy = `keep the state that says "already done" in the transaction, or leave duplicates to the inbox`
+
+func (r *rehearsal) checkOmittedWrites() {
+	// The second run's transaction was asked only for the tables that the first has written.
+	for _, t := range r.second.inside.tables {
+		_, wasRead := r.second.committed.contents[t.quoted]
+		if !wasRead || r.second.inside.differs(r.second.committed, t) {
+			continue
+		}
+
+		r.report(finding{
+			problem:   fmt.Sprintf("a retry omits the write to the table %s, which was rolled back", t.label),
+			remedy:    omissionRemedy,
+			exemption: exemptionOf("Tables", t.label),
+		})
+	}
+}
+
+// checkOutbox applies the rules for repeated and omitted writes to the outbox, by topic.
+func (r *rehearsal) checkOutbox() {
+	repeated := r.second.committed.outboxAddedTo(r.first.committed)
+	for _, topic := range slices.Sorted(maps.Keys(repeated)) {
+		r.reportTopic(topic,
+			fmt.Sprintf("a retry commits another outbox message for topic %q, outside the transaction", topic),
+			"publish with the handler's context, or derive the message's ID from the delivered message")
+	}
+
+	rolledBack := r.first.inside.outboxAddedTo(r.first.committed)
+	inserted := r.second.inside.outboxAddedTo(r.second.committed)
+	for _, topic := range slices.Sorted(maps.Keys(rolledBack)) {
+		if inserted[topic] < rolledBack[topic] {
+			r.reportTopic(topic,
+				fmt.Sprintf("a retry omits a message for topic %q, which was rolled back", topic),
+				"publish it in every run, even if the work is already done, or "+omissionRemedy)
+		}
+	}
+}
+
+// checkDirectPublications checks the messages that have bypassed the outbox. The forwarder does not run during a
+// delivery, so the broker's log has no others.
+func (r *rehearsal) checkDirectPublications() {
+	const remedy = "publish through the outbox, with the handler's context"
+
+	log := r.h.broker.publications()
+	ofFirstRun := log[r.logStart:r.first.logEnd]
+
+	for _, p := range log[r.first.logEnd:r.second.logEnd] {
+		// A consumer's inbox skips a message that repeats an ID.
+		hasKnownID := p.msg.UUID != "" && slices.ContainsFunc(ofFirstRun, func(earlier publication) bool {
+			return earlier.topic == p.topic && earlier.msg.UUID == p.msg.UUID
+		})
+		if !hasKnownID {
+			r.reportTopic(p.topic, fmt.Sprintf("a retry publishes directly to topic %q, under a new ID", p.topic), remedy)
+		}
+	}
+
+	for _, p := range log[r.second.logEnd:] {
+		problem := fmt.Sprintf("it publishes directly to topic %q after the commit, so a crash loses that message", p.topic)
+		r.reportTopic(p.topic, problem, remedy)
+	}
+}
+
+func (r *rehearsal) reportTopic(topic, problem, remedy string) {
+	if !r.h.rehearser.exempt.hasTopic(topic) {
+		r.report(finding{problem: problem, remedy: remedy, exemption: exemptionOf("Topics", topic)})
+	}
+}
+
+// lossEvents are the warnings about a lost or repeated effect that only a delivery reveals. A passing test would hide
+// them in its log.
+var lossEvents = []string{
+	"context_lost",
+	"handler_error_swallowed",
+	"intake_duplicate_unverified",
+	"message_id_reused",
+	"message_republished",
+	"middleware_changes_message_id",
+	"middleware_failed_after_commit",
+}
+
+// findingInLog returns the text with which a log line fails the test, or "" if it does not. The line has its remedy.
+func (r *rehearser) findingInLog(line string, fields watermill.LogFields) string {
+	event, _ := fields["event"].(string)
+	if !r.isOn() || !slices.Contains(lossEvents, event) || fields["accepted"] != nil {
+		return ""
+	}
+
+	// Not every event has a field for the consumer.
+	if handler := r.runningHandler(); handler != "" {
+		line = fmt.Sprintf("handler %q: %s", handler, line)
+	}
+
+	return fmt.Sprintf("routertest: %s\nIf this is intended, add %q to Config.AcceptWarnings.", line, event)
+}

@@ -1,0 +1,294 @@
+package routertest
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// This file runs one delivery twice:
+//
+//  1. run passes the message to the application's middlewares, in a separate goroutine.
+//  2. atCommit records the first run, and returns an error that rolls back its transaction.
+//  3. insideMiddlewares drops that error, and ends the goroutine. Unlike an error or a panic, runtime.Goexit causes no
+//     retry and fills no poison queue. Unlike a success, it lets no middleware record the message as done.
+//  4. run passes the message to the middlewares again. atCommit records the second run, and lets it commit.
+
+// errInterrupted rolls back the first run. Only the library's inner stages receive it.
+var errInterrupted = errors.New("routertest: Rehearse has interrupted the commit")
+
+// rehearsal is one delivery that runs twice.
+type rehearsal struct {
+	h        *Harness
+	id       messageKey
+	delivery *delivery.Delivery
+	overlaps atomic.Bool // another delivery has run at the same time, so a change of the tables may be its work
+
+	before         snapshot // the committed data before the first run
+	logStart       int      // the length of the broker's log before the first run
+	forgetFirstRun func()   // removes the first run's result from the delivery
+
+	// mu guards the fields below, because a middleware can call the next stage from other goroutines.
+	mu             sync.Mutex
+	phase          phase
+	msg            *message.Message // as the middlewares have last passed it on; nil if they have not in this phase
+	first, second  runRecord
+	hasSecondRun   bool // second is set
+	endedGoroutine bool // insideMiddlewares has called runtime.Goexit
+}
+
+// phase is the progress of a rehearsal.
+type phase int
+
+const (
+	inFirstRun phase = iota
+	rollingBack
+	inSecondRun
+	committed // the second run has committed; any further run is another part of a split message
+	abandoned // the runs cannot be compared, and the delivery continues as usual
+)
+
+// runRecord describes a run just before its commit.
+type runRecord struct {
+	key       inbox.Key
+	logEnd    int      // the length of the broker's log
+	inside    snapshot // the data as the run's transaction sees it
+	committed snapshot // the data without the writes of that transaction
+}
+
+// run delivers msg through next, which is the application's middlewares and the inner stages.
+func (r *rehearsal) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
+	if r.overlaps.Load() {
+		r.noteOverlap()
+		return next(msg)
+	}
+
+	r.before, err = r.h.readFirstSnapshot()
+	if err != nil {
+		r.reportUnreadable(err)
+		return next(msg)
+	}
+
+	ctx := msg.Context()
+	asDelivered := delivery.Capture(msg)
+	r.logStart = len(r.h.broker.publications())
+	r.forgetFirstRun = r.delivery.Checkpoint()
+
+	r.delivery.SetRehearsal(&delivery.Rehearsal{InsideMiddlewares: r.insideMiddlewares, AtCommit: r.atCommit})
+	defer r.delivery.SetRehearsal(nil)
+
+	if returned := r.callInGoroutine(func() { produced, err = next(msg) }); !returned {
+		if !r.hasEndedGoroutine() {
+			runtime.Goexit() // the application has called it, for example through t.Fatal
+		}
+
+		asDelivered.Restore(msg)
+		msg.SetContext(ctx)
+		produced, err = next(msg)
+	}
+
+	r.conclude(err)
+	return produced, err
+}
+
+// callInGoroutine waits for fn, and reports false if fn has called runtime.Goexit. It passes on a panic.
+func (r *rehearsal) callInGoroutine(fn func()) (returned bool) {
+	panicked := make(chan any)
+	go func() {
+		defer func() {
+			value := recover()
+			if value != nil { // the repeated panic below lacks this stack
+				r.h.noteOnce("handler %q has panicked: %v\n%s", r.id.handler, value, debug.Stack())
+			}
+			panicked <- value
+		}()
+
+		callInterruptible(fn)
+		returned = true
+	}()
+
+	if value := <-panicked; value != nil {
+		panic(value)
+	}
+	return returned
+}
+
+// callInterruptible calls fn. Its frame marks the goroutine that a rehearsal may end; see obstacleToGoexit.
+func callInterruptible(fn func()) { fn() }
+
+// obstacleToGoexit returns why runtime.Goexit would break a middleware on the call stack, or "".
+func obstacleToGoexit() string {
+	callers := make([]uintptr, 1024)
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers)])
+
+	for {
+		frame, more := frames.Next()
+		switch {
+		case strings.HasPrefix(frame.Function, "github.com/sony/gobreaker"):
+			// A half-open breaker would wait for the result of its trial, and reject all messages indefinitely.
+			return "a circuit breaker needs the result of each call"
+		case strings.HasSuffix(frame.Function, "/routertest.callInterruptible"):
+			return ""
+		case !more:
+			return "one of them waits for the handler in another goroutine"
+		}
+	}
+}
+
+// insideMiddlewares implements [delivery.Rehearsal.InsideMiddlewares]. It hides the interruption from the middlewares.
+func (r *rehearsal) insideMiddlewares(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	r.mu.Lock()
+	r.msg = msg
+	r.mu.Unlock()
+
+	produced, err := next(msg)
+	if interrupted := r.endRun(err); !interrupted {
+		return produced, err
+	}
+
+	r.forgetFirstRun()
+
+	if obstacle := obstacleToGoexit(); obstacle != "" {
+		r.h.noteOnce("Rehearse repeats handler %q without its middlewares, because %s", r.id.handler, obstacle)
+		return r.insideMiddlewares(msg, next) // the inner stages have restored msg
+	}
+
+	r.mu.Lock()
+	r.endedGoroutine = true
+	r.mu.Unlock()
+
+	runtime.Goexit()
+	return nil, nil
+}
+
+func (r *rehearsal) hasEndedGoroutine() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.endedGoroutine
+}
+
+// endRun advances the phase after the inner stages have returned err. It reports whether atCommit has interrupted them.
+func (r *rehearsal) endRun(err error) (interrupted bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.phase == inSecondRun && r.hasSecondRun && err == nil {
+		r.phase = committed
+	}
+	if r.phase != rollingBack {
+		return false
+	}
+
+	r.phase = inSecondRun
+	r.msg = nil
+	r.hasSecondRun = false
+
+	// The transaction has ended, so none of its locks can block this read.
+	r.first.committed, err = r.h.readCommitted(r.before.outboxStart)
+	if err != nil {
+		r.reportUnreadable(err)
+		r.phase = abandoned
+	}
+
+	return true
+}
+
+// atCommit implements [delivery.Rehearsal.AtCommit].
+func (r *rehearsal) atCommit(ctx context.Context, key inbox.Key) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	// A canceled or nacked run is about to fail, and the rehearsal must not hide that.
+	if r.msg == nil || ctx.Err() != nil || isClosed(r.msg.Nacked()) {
+		return nil
+	}
+	if r.overlaps.Load() {
+		return nil
+	}
+
+	switch r.phase {
+	case inFirstRun:
+		return r.interruptFirstRun(ctx, key)
+	case inSecondRun:
+		r.recordSecondRun(ctx, key)
+	case rollingBack, committed, abandoned:
+	}
+	return nil
+}
+
+// interruptFirstRun records the first run, and returns errInterrupted unless the transaction is unusable.
+func (r *rehearsal) interruptFirstRun(ctx context.Context, key inbox.Key) error {
+	inside, err := r.h.readInTransaction(ctx, r.before.tables, r.before.outboxStart)
+	if err != nil {
+		r.abandonUnusable(err)
+		return nil
+	}
+
+	r.first = runRecord{key: key, logEnd: len(r.h.broker.publications()), inside: inside}
+	r.phase = rollingBack
+	return errInterrupted
+}
+
+// recordSecondRun records the second run. It is called again if a conflict repeats that run.
+func (r *rehearsal) recordSecondRun(ctx context.Context, key inbox.Key) {
+	outside, err := r.h.readCommitted(r.before.outboxStart)
+	if err != nil {
+		r.reportUnreadable(err)
+		r.phase = abandoned
+		return
+	}
+
+	// The handler's timeout is running, so read only the tables in which a write can be missing.
+	inside, err := r.h.readInTransaction(ctx, r.rolledBackTables(), r.before.outboxStart)
+	if err != nil {
+		r.abandonUnusable(err)
+		return
+	}
+
+	r.second = runRecord{key: key, logEnd: len(r.h.broker.publications()), inside: inside, committed: outside}
+	r.hasSecondRun = true
+}
+
+// abandonUnusable ends the rehearsal of a run whose transaction cannot be read. The handler has ended that transaction,
+// or has ignored a failed statement. The commit reports both as it does in production.
+func (r *rehearsal) abandonUnusable(err error) {
+	r.noteSkipped("its transaction cannot be read: " + err.Error())
+	r.phase = abandoned
+}
+
+// conclude reports the findings after the middlewares have returned err.
+func (r *rehearsal) conclude(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	switch {
+	case r.overlaps.Load():
+		r.noteOverlap()
+	case r.phase == committed:
+		r.compareRuns()
+	case r.phase != inSecondRun:
+		// The first run has failed, or was a duplicate, so there was no commit to interrupt.
+	case r.msg == nil && err == nil:
+		r.reportDropped()
+	default:
+		// The harness reports a failure like any other, but its cause may be a leftover of the first run.
+		r.h.noteOnce("the second run of handler %q has not committed, although its first run was about to", r.id.handler)
+	}
+}
+
+func (r *rehearsal) noteOverlap() {
+	r.noteSkipped("it handles a message together with others, as in a batch; deliver one message at a time to rehearse it")
+}
+
+func (r *rehearsal) noteSkipped(reason string) {
+	r.h.noteOnce("Rehearse skips handler %q, because %s", r.id.handler, reason)
+}
