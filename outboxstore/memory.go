@@ -140,7 +140,8 @@ func (m *Memory) Publisher(cfg ...PublisherConfig) message.Publisher { return ne
 
 // Stage inserts messages in the unit of work of ctx. See [Store.Stage].
 func (m *Memory) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	return appendFailingOnConflict(ctx, m, envelopesOf(topic, messages, nil))
+	_, err := appendFailingOnConflict(ctx, m, envelopesOf(topic, messages, nil))
+	return err
 }
 
 // Collect returns a context in which published messages are buffered. See [Store.Collect].

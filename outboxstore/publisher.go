@@ -61,6 +61,7 @@ type PublisherConfig struct {
 // Publish returns [ErrConflict] if the outbox has a message with the same topic and ID but a
 // different payload, or with the same idempotency key but a different topic. It also returns
 // ErrConflict for a duplicate of a canceled message. It skips any other duplicate without an error.
+// During a dry run, it logs the event dry_run_duplicate_skipped once per call site.
 //
 // Concurrent calls are safe if their messages belong to different units of work. Close does
 // nothing.
@@ -71,22 +72,26 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // Stage inserts messages into the outbox in the unit of work of ctx, ignoring any unit of work in
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+
 	var noDescribeFuncs []func(*Envelope)
 	envelopes := envelopesOf(topic, messages, noDescribeFuncs)
 
 	// In a shared transaction, the handlers of several messages run in one transaction, and the library passes an
 	// [output.Context]. If that context names this outbox, buffer the messages, so that those of all handlers are
 	// inserted together before the commit. openBuffer creates the buffer on first use, and returns nil if buffering is
-	// not possible. An invalid store skips the buffer, so that Append reports its error.
+	// not possible.
 	sharedCtx, isShared := ctx.(*output.Context)
 	namesThisOutbox := isShared && sharedCtx.Shared.Outbox == any(s)
-	if namesThisOutbox && s.Validate() == nil {
+	if namesThisOutbox {
 		if buffer := s.dedup.openBuffer(sharedCtx); buffer != nil {
 			return buffer.add(ctx, envelopes)
 		}
 	}
 
-	return appendFailingOnConflict(ctx, s, envelopes)
+	return appendLoggingSkipped(ctx, s, envelopes, siteOfHandler(ctx, s.UnitOfWork()))
 }
 
 // appender is the subset of the methods of Store and Memory that a publisher and a [collector] use. amendRow cancels or
@@ -249,9 +254,9 @@ func (p publisher) write(to destination, group []Envelope) error {
 		// A middleware tracks whether the handler has had any effect, by observing its use of the database. Buffering
 		// does not use the database, so it must be reported explicitly.
 		txmark.NoteEffect(ctx)
-		err = to.collector.add(group)
+		err = to.collector.add(group, siteOfCaller(p.store.UnitOfWork()))
 	case to.conn != nil:
-		err = appendFailingOnConflict(groupContext(group[0]), p.store, group)
+		err = appendLoggingSkipped(groupContext(group[0]), p.store, group, siteOfCaller(p.store.UnitOfWork()))
 	default:
 		return p.commitForDryRun(group)
 	}
@@ -311,15 +316,15 @@ func envelopesOf(topic string, messages []*message.Message, describe []func(*Env
 // appendFailingOnConflict appends envelopes in the transaction of ctx. Append skips duplicates and reports them only in
 // its results, which a Watermill publisher cannot return. This function therefore returns [ErrConflict] if skipping
 // would lose a message: if the existing row was canceled, or holds a different message.
-func appendFailingOnConflict(ctx context.Context, store appender, envelopes []Envelope) error {
+func appendFailingOnConflict(ctx context.Context, store appender, envelopes []Envelope) ([]Result, error) {
 	results, err := store.Append(ctx, envelopes...)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	for i, r := range results {
 		if r.mark.canceled {
-			return fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
+			return nil, fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
 				ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}
 
@@ -331,11 +336,11 @@ func appendFailingOnConflict(ctx context.Context, store appender, envelopes []En
 		sameIDOtherPayload := sameID && r.Conflict
 		sameKeyOtherTopic := !sameTopic
 		if sameIDOtherPayload || sameKeyOtherTopic {
-			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
+			return nil, fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}
 	}
 
-	return nil
+	return results, nil
 }
 
 // hasTransactionOrCollector reports whether the message's context has a buffer from [Store.Collect] or a
@@ -377,7 +382,8 @@ func (p publisher) commitForDryRun(envelopes []Envelope) error {
 // commitInNewTransaction inserts the messages in one transaction, which it begins with ctx and retries after a
 // transient conflict.
 func (p publisher) commitInNewTransaction(ctx context.Context, envelopes []Envelope) error {
+	site := siteOfCaller(p.store.UnitOfWork())
 	return p.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
-		return appendFailingOnConflict(ctx, p.store, envelopes)
+		return appendLoggingSkipped(ctx, p.store, envelopes, site)
 	}, uow.Retry(sqlrun.MaxTxRetries))
 }

@@ -25,6 +25,7 @@ type collector struct {
 // buffer.
 type collectedEntry struct {
 	envelope  Envelope
+	site      dryRunSite // of the Publish call, which has returned by the time that the message is inserted
 	amendment *amendment
 }
 
@@ -80,7 +81,7 @@ func (c *collector) checkOpen() error {
 
 // add buffers copies of the envelopes, so that later changes by the caller do not affect them. It
 // returns [uow.ErrEnded] if the handler has finished since the call of checkOpen.
-func (c *collector) add(envelopes []Envelope) error {
+func (c *collector) add(envelopes []Envelope, site dryRunSite) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -89,7 +90,7 @@ func (c *collector) add(envelopes []Envelope) error {
 	}
 
 	for _, e := range envelopes {
-		c.buffer = append(c.buffer, collectedEntry{envelope: e.clone()})
+		c.buffer = append(c.buffer, collectedEntry{envelope: e.clone(), site: site})
 	}
 
 	return nil
@@ -164,18 +165,17 @@ func (c *collector) amend(ctx context.Context, a amendment, tableResult inbox.Ch
 // insertCollected inserts the buffered messages and applies the buffered amendments, in their original order, in the
 // transaction of ctx.
 func insertCollected(ctx context.Context, store appender, buffer []collectedEntry) error {
-	var messages []Envelope // the messages since the last amendment, which are inserted together
-	for _, b := range buffer {
+	from := 0 // the first message since the last amendment; the messages up to the next one are inserted together
+	for i, b := range buffer {
 		a := b.amendment
 		if a == nil {
-			messages = append(messages, b.envelope)
 			continue
 		}
 
-		if err := appendFailingOnConflict(ctx, store, messages); err != nil {
+		if err := insertCollectedMessages(ctx, store, buffer[from:i]); err != nil {
 			return err
 		}
-		messages = nil
+		from = i + 1
 
 		result, err := store.amendRow(ctx, *a)
 		if err != nil {
@@ -193,9 +193,28 @@ func insertCollected(ctx context.Context, store appender, buffer []collectedEntr
 		}
 	}
 
-	if len(messages) == 0 {
+	return insertCollectedMessages(ctx, store, buffer[from:])
+}
+
+// insertCollectedMessages inserts entries, none of which is an amendment, in the transaction of ctx.
+func insertCollectedMessages(ctx context.Context, store appender, entries []collectedEntry) error {
+	if len(entries) == 0 {
 		return nil
 	}
 
-	return appendFailingOnConflict(ctx, store, messages)
+	envelopes := make([]Envelope, len(entries))
+	for i, entry := range entries {
+		envelopes[i] = entry.envelope
+	}
+
+	results, err := appendFailingOnConflict(ctx, store, envelopes)
+	if err != nil {
+		return err
+	}
+
+	for i, entry := range entries {
+		entry.site.logIfSkipped(ctx, store.UnitOfWork(), entry.envelope, results[i])
+	}
+
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"database/sql"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -149,8 +150,9 @@ func (m Mode) String() string {
 // Configure attaches settings to a subscriber. They apply to every handler of a [Router] that uses
 // the returned subscriber, including the handlers of Watermill's cqrs processors.
 //
-// If calls are nested, the outermost call replaces all settings of the inner calls. Apply Configure
-// outside any custom wrappers, so that the router can check the settings before any handler starts.
+// If calls are nested, the outermost call replaces all settings of the inner calls. The router
+// logs a warning if it leaves a field unset that an inner call sets. Apply Configure outside any
+// custom wrappers, so that the router can check the settings before any handler starts.
 //
 // The router inspects the subscriber inside a wrapper that has a method Unwrap()
 // message.Subscriber, or exactly one subscriber field and no mutex. A wrapped ordered subscriber is
@@ -175,10 +177,14 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 	// withSettings only wraps the subscriber. The router calls the function later, to add the settings to its
 	// description of a handler. It visits nested wrappers from the outside in.
 	return withSettings(subscriber, func(spec *handlerSpec) {
-		if !spec.configured { // the outermost call is applied first, and wins
-			spec.cfg = cfg
-			spec.configured = true
+		// The outermost call is applied first, and wins. Copies of spec must not share the new element.
+		if spec.configured {
+			spec.innerConfigs = append(slices.Clip(spec.innerConfigs), cfg)
+			return
 		}
+
+		spec.cfg = cfg
+		spec.configured = true
 	})
 }
 

@@ -34,6 +34,26 @@ var (
 		Detail:  "Messages are not deduplicated and may be processed twice.",
 		Remedy:  "Turn EnableInbox on, or make the handler idempotent. The setting field shows where EnableInbox is turned off.",
 	}
+	logInboxMissing = logline.Advisory{
+		Event:   "inbox_missing_for_broker",
+		Message: "WARNING: a broker's handler has no inbox",
+		Detail:  "Config.Inbox is nil, so messages are not deduplicated and may be processed twice. Failed messages are retried without backoff.",
+		Remedy:  "Set Config.Inbox to inboxstore.New(work). If the handler is idempotent without an inbox, set EnableInbox to router.Off.",
+	}
+	// The field "settings" lists the fields of SubscriberConfig that an inner call sets, and the outermost call leaves
+	// unset. A field that both calls set is not listed, and has the value of the outermost call.
+	logSettingsDiscarded = logline.Advisory{
+		Event:   "configure_discards_settings",
+		Message: "WARNING: an outer Configure discards inner settings",
+		Detail:  "Calls of router.Configure are nested, and the outermost call replaces all settings of the inner calls. The listed settings have no effect on this handler.",
+		Remedy:  "Put all settings in one call of Configure. If the handler must not have the listed settings, configure the original subscriber instead.",
+	}
+	logFanOut = logline.Advisory{
+		Event:   "fanout_acks_early",
+		Message: "WARNING: FanOut acks before the handler runs",
+		Detail:  "The subscriber is Watermill's FanOut, which acks a message as soon as it has a copy in memory. A crash or a shutdown loses the messages that the handler has not finished.",
+		Remedy:  "Subscribe each handler to the broker, with a separate queue or consumer group. If the handler may miss messages, add this event to SubscriberConfig.AcceptWarnings.",
+	}
 	logNoFormerNames = logline.Risk{
 		Event:   "store_lacks_former_names",
 		Message: "WARNING: the inbox store cannot look up former consumer names",
@@ -181,6 +201,12 @@ var (
 		Event:   "database_setting_disrupts_delivery",
 		Message: "WARNING: a database setting can disrupt delivery",
 		Detail:  "A MySQL setting can reject writes, delay or reorder messages, or repeat leased handlers. No messages are lost. Strict only logs a long lock wait. The cause field describes the setting, and the remedy field the fix.",
+	}
+	logDriverUnsafe = logline.Advisory{
+		Event:   "database_driver_unsafe",
+		Message: "WARNING: the database driver can lose writes",
+		Detail:  "The driver is glebarez/go-sqlite. If the commit of a transaction outside a unit of work fails, later writes on that connection are lost. The driver can also report success for a statement that it has skipped because its context was canceled.",
+		Remedy:  "Use modernc.org/sqlite, or follow docs/unusual-setups.md#drivers and add this event to Config.AcceptWarnings.",
 	}
 	logDatabaseCharset = logline.Error{
 		Event:   "database_character_set_unsafe",

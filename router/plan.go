@@ -28,6 +28,7 @@ type handlerSpec struct {
 	batch            *BatchConfig      // set for a batch handler
 	cfg              SubscriberConfig
 	configured       bool                 // cfg comes from Configure
+	innerConfigs     []SubscriberConfig   // the settings of nested calls of Configure, which cfg replaces
 	subscriberLayers []message.Subscriber // the known layers of the subscriber, outermost first
 
 	// addedThroughRouter is set if the handler was added through a method of Router, which wraps its function in the

@@ -51,6 +51,13 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 		}
 	}
 
+	// With EnableInbox off, the application has stated that the handler needs no inbox.
+	inboxDeclined := cmp.Or(p.spec.cfg.EnableInbox, cfg.EnableInbox) == Off
+	readsBroker := !p.transport.InProcess && !p.transport.ReadsInbox
+	if cfg.Inbox == nil && readsBroker && !inboxDeclined {
+		add(logInboxMissing, nil)
+	}
+
 	if p.hasInbox && p.formerName != "" && store.renames == nil {
 		add(logNoFormerNames, nil)
 	}
@@ -129,6 +136,13 @@ func (p *plan) addOrderingNotices(add addNotice) {
 func (p *plan) addSubscriberNotices(add addNotice) {
 	t := &p.transport
 	parallel := p.spec.inFlight.parallel > 1
+
+	if discarded := p.spec.discardedSettings(); len(discarded) > 0 {
+		add(logSettingsDiscarded, watermill.LogFields{"settings": strings.Join(discarded, ", ")})
+	}
+	if t.IsFanOut {
+		add(logFanOut, nil)
+	}
 
 	// router.Parallel opens only one subscription if several would disturb each other.
 	if t.NeedsSingleSubscription && parallel {

@@ -176,6 +176,11 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 		}
 	}
 
+	// The library works around the defects of this driver only in its own transactions and statements.
+	if backend.Of(r.cfg.UnitOfWork).UsesGlebarez() {
+		logDriverUnsafe.Log(r.logger, nil)
+	}
+
 	// Services do not wait for an index on a large table, so an index can be missing although the schema check has
 	// passed.
 	if sqlrun.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {

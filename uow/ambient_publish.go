@@ -45,6 +45,13 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 // SeparateInDryRun commits its messages separately too.
 func (a internalAPI) InDryRun() bool { return a.work.gate != nil && a.work.gate.DryRun.Load() }
 
+// ReportSkippedPublish logs that the outbox has skipped a message as a duplicate, once for each site. The caller must
+// have checked InDryRun.
+func (a internalAPI) ReportSkippedPublish(ctx context.Context, site, topic, messageID string) {
+	logger := ambient.Logger{Gate: a.work.gate}
+	logger.LogSkippedPublish(ctx, site, topic, messageID)
+}
+
 // ReportSeparateCommit logs context_lost if the caller runs in a handler, but ctx does not come from that handler.
 // [UnitOfWork.Do] makes the same check.
 //

@@ -109,6 +109,13 @@ func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }
 
+// UsesGlebarez reports whether the pool's driver is github.com/glebarez/go-sqlite. Behind some wrappers, the driver is
+// recognized only after the first transaction has begun.
+func (a internalAPI) UsesGlebarez() bool {
+	std, ok := a.work.beginner.(stdBeginner)
+	return ok && std.driver.Load().IsGlebarez()
+}
+
 // Spell rewrites the connection parameters in a remedy for the driver; see [introspect.Driver.RespellRemedy].
 func (a internalAPI) Spell(remedy string) string { return a.work.respellRemedy(remedy) }
 

@@ -31,6 +31,13 @@ func (l Logger) LogRejection(ctx context.Context, rejection *Rejection, dryRun b
 	l.warnOnce(ctx, logContextLost, rejection.Site, rejection.Reason)
 }
 
+// LogSkippedPublish logs a message that the outbox has skipped as a duplicate during a dry run.
+func (l Logger) LogSkippedPublish(ctx context.Context, site, topic, messageID string) {
+	if l.Gate.MarkFirstAt(logDuplicateSkipped.Event + site) {
+		l.warn(ctx, logDuplicateSkipped, map[string]any{"call_site": site, "topic": topic, "message_uuid": messageID})
+	}
+}
+
 // warnOnce writes line, unless the pool has already logged that event for site. site and cause are optional.
 func (l Logger) warnOnce(ctx context.Context, line logline.Advisory, site string, cause error) {
 	// MarkFirstAt also records the event and site, so it returns true only once for them.
@@ -46,6 +53,11 @@ func (l Logger) warnOnce(ctx context.Context, line logline.Advisory, site string
 		fields["err"] = cause.Error()
 	}
 
+	l.warn(ctx, line, fields)
+}
+
+// warn writes line to a router's logger if it can reach one, and otherwise to log/slog.
+func (l Logger) warn(ctx context.Context, line logline.Advisory, fields map[string]any) {
 	// A call that has lost its context does not know its handler. The reporter of any open handler transaction on the
 	// pool also reaches a router's logger. l is a copy, so the choice lasts only for this call.
 	if l.reporter == nil {

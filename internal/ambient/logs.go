@@ -24,6 +24,14 @@ var (
 		Detail:  "With uow.DryRun, every call runs on the pool. Its writes are not rolled back with the handler, so a retry repeats them. Messages in the handler's transaction are rolled back, so a retry that finds those writes can lose them.",
 		Remedy:  "Set SeparateInDryRun on the outbox publishers whose messages describe those writes. Review the other dry_run events and context_lost, and then remove uow.DryRun.",
 	}
+	// The fields "topic" and "message_uuid" describe the first message that was skipped at the call site. For messages
+	// that a handler returns or passes to Stage, the field "call_site" names that handler.
+	logDuplicateSkipped = logline.Advisory{
+		Event:   "dry_run_duplicate_skipped",
+		Message: "WARNING: dry run: outbox skipped a duplicate",
+		Detail:  "The outbox already has a message with this topic and ID, or with this idempotency key. The call returned no error, but the message is not published again. The outbox also skips it after the dry run, without a warning.",
+		Remedy:  "If the message must be sent again, as by a poller or a resend button, give it a new ID and, if it has one, a new idempotency key. If the call only repeats an event, as in a handler's retry, change nothing.",
+	}
 	logCommit = logline.Advisory{
 		Event:   "dry_run_commit",
 		Message: "WARNING: dry run: Commit would not commit",

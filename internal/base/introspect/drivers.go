@@ -90,6 +90,9 @@ func DriverOfConn(conn any) *Driver {
 	return found
 }
 
+// IsGlebarez reports whether d describes github.com/glebarez/go-sqlite.
+func (d *Driver) IsGlebarez() bool { return d == glebarez }
+
 // RespellRemedy adapts a remedy, the advice in a warning or an error, to this driver. SQLite's drivers spell their
 // connection parameters differently. The remedy must use the spelling of modernc.org/sqlite.
 func (d *Driver) RespellRemedy(remedy string) string {

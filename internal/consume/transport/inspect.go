@@ -138,6 +138,8 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 		}
 	}
 
+	t.IsFanOut = slices.Contains(names, fanOutName)
+
 	// The outermost layer decides what the contexts of the messages can contain. This library's RabbitMQ and inbox
 	// subscribers put no foreign value, such as a transaction of watermill-sql, in them.
 	if len(layers) > 0 {

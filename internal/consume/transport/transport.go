@@ -87,6 +87,9 @@ type Traits struct {
 	LacksForeignContextValues bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool
+	// IsFanOut is set if the subscriber is or wraps Watermill's FanOut, which acks a message to its broker before the
+	// handler runs.
+	IsFanOut bool
 	// ReadsInbox is set if the subscriber delivers the stored messages of an inbox.
 	ReadsInbox bool
 	// DeadLetters is set if the subscriber is configured so that the broker dead-letters failed
@@ -166,6 +169,7 @@ const (
 	sqsName       = "sqs.Subscriber"
 	snsName       = "sns.Subscriber"
 	goChannelName = "gochannel.GoChannel"
+	fanOutName    = "gochannel.FanOut"
 	inboxName     = "inboxstore.Subscriber"
 )
 
