@@ -18,6 +18,9 @@ import (
 const (
 	lamps = 100
 	price = 2500
+
+	// The fixture rehearses, so a handler that succeeds runs twice, and sends its request twice.
+	requestsPerCharge = 2
 )
 
 var (
@@ -93,6 +96,8 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 
 	h := routertest.New(t)
+	h.Rehearse()
+
 	_, err := h.DB.Exec(schema)
 	require.NoError(t, err)
 	_, err = h.DB.Exec(`INSERT INTO stock VALUES ('lamp', $1)`, lamps)

@@ -30,7 +30,7 @@ func TestOverdueTimeoutsKeepTheOutcomeOfWaitingResults(t *testing.T) {
 			f.place("declined", cardDeclined)
 			require.NoError(t, f.Advance(2*paymentTimeout))
 			require.Equal(t, map[state]int{pending: 11}, f.countStates())
-			require.Equal(t, 11, f.net.charges)
+			require.Equal(t, 11*requestsPerCharge, f.net.charges)
 			require.Len(t, f.Published(topicTimeout), 11)
 
 			want := map[state]int{confirmed: 10, declined: 1}

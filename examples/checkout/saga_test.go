@@ -77,7 +77,7 @@ func TestPausedChargesContinueOrTimeOut(t *testing.T) {
 	require.NoError(t, f.Advance(0))
 	f.expect("old", canceled, voided, 1)
 	f.expect("new", confirmed, chargedOnce, 1)
-	require.Equal(t, 1, f.net.charges)
+	require.Equal(t, requestsPerCharge, f.net.charges)
 }
 
 func TestChargeAfterTimeoutIsRefunded(t *testing.T) {
@@ -164,7 +164,7 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 	f.place("paid", cardGood)
 	f.place("paid", cardGood)
 	require.NoError(t, f.Advance(0))
-	require.Equal(t, 1, f.net.charges)
+	require.Equal(t, requestsPerCharge, f.net.charges)
 
 	f.pause("reverse")
 	f.placeWithDelayedCharge("late")

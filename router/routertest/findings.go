@@ -28,7 +28,7 @@ func exemptionOf(field string, names ...string) string {
 
 // report fails the test. It omits a finding that another message has already caused in the same handler.
 func (r *rehearsal) report(f finding) {
-	if _, repeated := r.h.rehearser.written.LoadOrStore(r.id.handler+": "+f.problem, true); repeated {
+	if !r.h.rehearser.isNew(r.id.handler + ": " + f.problem) {
 		return
 	}
 
@@ -119,7 +119,7 @@ func changedColumns(t table, earlier, later contents) (names []string) {
 // rolledBackTables returns the tables that the first run has changed in its transaction.
 func (r *rehearsal) rolledBackTables() (written []table) {
 	for _, t := range r.first.inside.tables {
-		// A transaction with a snapshot, as on MySQL, does not see what its run has committed on another connection.
+		// At the level Repeatable Read, a transaction does not see what its run has committed on another connection.
 		// It then differs from the committed data without having written, so it must also differ from the start.
 		if r.first.inside.differs(r.first.committed, t) && r.first.inside.differs(r.before, t) {
 			written = append(written, t)

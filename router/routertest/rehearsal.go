@@ -3,6 +3,7 @@ package routertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -106,8 +107,8 @@ func (r *rehearsal) callInGoroutine(fn func()) (returned bool) {
 	go func() {
 		defer func() {
 			value := recover()
-			if value != nil { // the repeated panic below lacks this stack
-				r.h.noteOnce("handler %q has panicked: %v\n%s", r.id.handler, value, debug.Stack())
+			if value != nil {
+				r.notePanic(value)
 			}
 			panicked <- value
 		}()
@@ -120,6 +121,14 @@ func (r *rehearsal) callInGoroutine(fn func()) (returned bool) {
 		panic(value)
 	}
 	return returned
+}
+
+// notePanic logs the stack of a panic once, because the panic that callInGoroutine passes on has another stack.
+func (r *rehearsal) notePanic(value any) {
+	note := fmt.Sprintf("routertest: handler %q has panicked: %v", r.id.handler, value)
+	if r.h.rehearser.isNew(note) {
+		r.h.log.print(note + "\n" + string(debug.Stack()))
+	}
 }
 
 // callInterruptible calls fn. Its frame marks the goroutine that a rehearsal may end; see obstacleToGoexit.

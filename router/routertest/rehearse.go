@@ -82,6 +82,12 @@ func (r *rehearser) isOn() bool {
 	return r.on
 }
 
+// isNew records a finding or a note, and reports whether this is its first occurrence.
+func (r *rehearser) isNew(text string) bool {
+	_, repeated := r.written.LoadOrStore(text, true)
+	return !repeated
+}
+
 // enter registers a running delivery. If others are running, as in a batch, it marks them all as overlapping.
 func (r *rehearser) enter(entering *rehearsal) (leave func()) {
 	r.mu.Lock()
@@ -185,7 +191,7 @@ func (h *Harness) finishRehearsing() {
 // noteOnce logs a line, unless the test has already received it.
 func (h *Harness) noteOnce(format string, args ...any) {
 	note := fmt.Sprintf(format, args...)
-	if _, repeated := h.rehearser.written.LoadOrStore(note, true); !repeated {
+	if h.rehearser.isNew(note) {
 		h.log.print("routertest: " + note)
 	}
 }

@@ -91,6 +91,7 @@ var (
 	pool   *pgxpool.Pool
 	msg    *message.Message
 	mux    *http.ServeMux
+	t      *testing.T
 )
 
 // These types stand in for the application's own types.
