@@ -97,6 +97,9 @@ var libraryTables = []string{
 	"outbox_messages_numbers", "outbox_messages_recurring", "outbox_messages_schedules", "outbox_messages_unclassified",
 }
 
+// migratorTables has the default names of the tables that package migrate creates for itself.
+var migratorTables = []string{"inbox_schema_history", "inbox_schema_lock"}
+
 // listTables returns the application's tables that are committed now.
 func (h *Harness) listTables() (tables []table, err error) {
 	d := h.Work.Dialect()
@@ -140,7 +143,7 @@ func (h *Harness) listTables() (tables []table, err error) {
 // libraryTablesWith returns the configured names of the library's tables, without their schema and quotes.
 func libraryTablesWith(names dialect.Names) (configured []string) {
 	names.Schema = ""
-	for _, name := range libraryTables {
+	for _, name := range slices.Concat(libraryTables, migratorTables) {
 		configured = append(configured, strings.Trim(names.Rewrite(name), `"`))
 	}
 	return configured

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
-	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
@@ -136,21 +136,17 @@ func callInterruptible(fn func()) { fn() }
 
 // obstacleToGoexit returns why runtime.Goexit would break a middleware on the call stack, or "".
 func obstacleToGoexit() string {
-	callers := make([]uintptr, 1024)
-	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers)])
+	// A half-open breaker would wait for the result of its trial, and reject all messages indefinitely.
+	if introspect.InCircuitBreaker() {
+		return "a circuit breaker needs the result of each call"
+	}
 
-	for {
-		frame, more := frames.Next()
-		switch {
-		case strings.HasPrefix(frame.Function, "github.com/sony/gobreaker"):
-			// A half-open breaker would wait for the result of its trial, and reject all messages indefinitely.
-			return "a circuit breaker needs the result of each call"
-		case strings.HasSuffix(frame.Function, "/routertest.callInterruptible"):
+	for function := range introspect.Callers {
+		if function == "router/routertest.callInterruptible" {
 			return ""
-		case !more:
-			return "one of them waits for the handler in another goroutine"
 		}
 	}
+	return "one of them waits for the handler in another goroutine"
 }
 
 // insideMiddlewares implements [delivery.Rehearsal.InsideMiddlewares]. It hides the interruption from the middlewares.

@@ -104,6 +104,7 @@ func TestRehearsalCostGrowsNoFasterThanTheTables(t *testing.T) {
 		large := deliver()
 
 		// The catalog and the outbox cost the same, and each additional row is read five times.
+		require.Len(s.T, small.queries, 1+3+5+5, "the outbox's start, three catalogs, and five reads of the outbox and the ledger")
 		require.Len(s.T, large.queries, len(small.queries))
 		require.Equal(s.T, 5*(10_000-100), large.rows-small.rows)
 		require.Empty(s.T, s.notes)
