@@ -368,7 +368,12 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 			onFailure: failNack, backoff: none, attempts: "unlimited",
 			warning: "may be processed twice",
 		},
-		{name: "no inbox", setup: setup{noInbox: true}, onFailure: failNack, backoff: none, attempts: "unlimited"},
+		{
+			name:      "no inbox",
+			setup:     setup{noInbox: true},
+			onFailure: failNack, backoff: none, attempts: "unlimited",
+			warning: "Config.Inbox is nil",
+		},
 		{
 			name:      "GoChannel",
 			setup:     setup{subscriber: goChannel},

@@ -3,6 +3,7 @@ package ambient
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -333,5 +334,5 @@ func (s *stage) batch(ctx context.Context, statement string) pgx.BatchResults {
 }
 
 func (f *fixture) publish(ctx context.Context) error {
-	return outboxstore.New(f.work).Publisher().Publish("events", message.NewMessageWithContext(ctx, "event", nil))
+	return outboxstore.New(f.work).Publisher().Publish("events", message.NewMessageWithContext(ctx, rand.Text(), nil))
 }
