@@ -8,7 +8,7 @@ import (
 
 // The files are embedded, so that Go's test cache compares their contents instead of their modification times.
 //
-//go:embed first_release 20a0752
+//go:embed */postgres */sqlite
 var released embed.FS
 
 // ReleasedSQL returns the statements of an earlier release for one database. Both arguments are names of directories.
