@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
@@ -236,6 +237,12 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 		Keys:    func() []inbox.Key { return []inbox.Key{h.key} },
 	}
 	defer handling.End()
+
+	// A call that has lost the handler's context can reach the logger only through the pool's gate.
+	gate := backend.Of(h.work).Gate()
+	reporter := (*poolReporter)(&h.unitOfWork.cfg)
+	gate.AddLeasedHandler(reporter)
+	defer gate.RemoveLeasedHandler(reporter)
 
 	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)

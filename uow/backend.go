@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
@@ -36,6 +37,9 @@ func (a internalAPI) Notifier() *notify.Notifier {
 	}
 	return a.work.notifier
 }
+
+// Gate returns the state that all users of the pool share, or nil for an in-memory unit of work.
+func (a internalAPI) Gate() *connpool.Gate { return a.work.gate }
 
 // StandardPool returns the database/sql pool, or nil if the unit of work has another driver.
 //
@@ -109,8 +113,8 @@ func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }
 
-// UsesGlebarez reports whether the pool's driver is github.com/glebarez/go-sqlite. Behind some wrappers, the driver is
-// recognized only after the first transaction has begun.
+// UsesGlebarez reports whether the pool's driver is github.com/glebarez/go-sqlite. It reports false if a custom Beginner
+// hides the pool, even one that embeds the result of [SQL], or if a wrapper hides the pool's driver.
 func (a internalAPI) UsesGlebarez() bool {
 	std, ok := a.work.beginner.(stdBeginner)
 	return ok && std.driver.Load().IsGlebarez()

@@ -9,10 +9,10 @@ import (
 )
 
 // Logger writes each warning once per pool and call site. It uses the router's logger while a handler has a
-// transaction, and otherwise [log/slog].
+// transaction or runs under a lease, and otherwise [log/slog].
 type Logger struct {
-	// Gate is the state that all users of the pool share. It remembers which warnings were logged, and knows the open
-	// handler transactions, through which the router's logger is reached.
+	// Gate is the state that all users of the pool share. It remembers which warnings were logged, and knows the
+	// running handlers, through which the router's logger is reached.
 	Gate     *connpool.Gate
 	reporter connpool.Reporter // of the call's own handler, if that is known
 }
@@ -58,10 +58,13 @@ func (l Logger) warnOnce(ctx context.Context, line logline.Advisory, site string
 
 // warn writes line to a router's logger if it can reach one, and otherwise to log/slog.
 func (l Logger) warn(ctx context.Context, line logline.Advisory, fields map[string]any) {
-	// A call that has lost its context does not know its handler. The reporter of any open handler transaction on the
+	// A call that has lost its context does not know its handler. The reporter of any running handler on the
 	// pool also reaches a router's logger. l is a copy, so the choice lasts only for this call.
 	if l.reporter == nil {
 		l.reporter = l.Gate.Reporter()
+	}
+	if l.reporter == nil {
+		l.reporter = l.Gate.LeasedReporter()
 	}
 
 	if l.reporter != nil {

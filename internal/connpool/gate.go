@@ -39,15 +39,17 @@ type Gate struct {
 	admittedAboveLimit []*Request            // open requests that were admitted above the limit, outermost first
 	waitingNested      list.List             // the waiting requests that have parents
 	stalls             stallDetector
+	leasedHandlers     map[Reporter]int // the number of running leased handlers, by their reporter
 }
 
 // newGate returns a gate for the pool whose statistics stats returns. If fixed is true, the gate reads the pool's size
 // only once.
 func newGate(fixed bool, stats func() Stats) *Gate {
 	g := &Gate{
-		hasFixedSize: fixed,
-		admitted:     map[*Request]struct{}{},
-		shares:       fairShares{heldByConsumer: map[string]int{}, queues: map[string]*list.List{}},
+		hasFixedSize:   fixed,
+		leasedHandlers: map[Reporter]int{},
+		admitted:       map[*Request]struct{}{},
+		shares:         fairShares{heldByConsumer: map[string]int{}, queues: map[string]*list.List{}},
 	}
 
 	g.poolStats = func() Stats {

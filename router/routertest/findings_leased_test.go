@@ -1,0 +1,26 @@
+package routertest_test
+
+import (
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// A leased handler has no transaction through which the warning could reach the router's logger.
+func TestRehearsalFindsALeasedHandlersIgnoredPublishError(t *testing.T) {
+	s := runService(t, router.Config{}, func(s *service) {
+		s.h.Rehearse()
+		s.handle(leasedMode, func(*message.Message) error {
+			_ = s.h.Outbox.Publisher().Publish("billed", newOrder("event"))
+			return nil
+		})
+
+		s.deliver("1")
+	})
+
+	require.Contains(t, s.failureText(), `"billing"`)
+	require.Contains(t, s.failureText(), `add "context_lost" to Config.AcceptWarnings`)
+}
