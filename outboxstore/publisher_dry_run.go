@@ -19,8 +19,8 @@ import (
 // run, and nothing is logged then.
 type dryRunSite string
 
-// siteOfCaller returns the application's calls that have led to the running Publish. It must be called before the
-// publisher begins a transaction, because the search of the call stack ends at the innermost unit of work.
+// siteOfCaller returns the application's calls that have led to the running Publish or Stage. It must be called before
+// the publisher begins a transaction, because the search of the call stack ends at the innermost unit of work.
 func siteOfCaller(work *uow.UnitOfWork) dryRunSite {
 	if !backend.Of(work).InDryRun() {
 		return ""
@@ -28,21 +28,33 @@ func siteOfCaller(work *uow.UnitOfWork) dryRunSite {
 	return dryRunSite(introspect.CallSite())
 }
 
-// siteOfHandler names the handler from which ctx derives. A handler that has returned its messages is no longer on the
-// call stack, so its name stands in for a line of code.
-//
-// The result is empty outside a handler, where duplicates are expected: each replica inserts the same tick of a
-// recurring message.
-func siteOfHandler(ctx context.Context, work *uow.UnitOfWork) dryRunSite {
-	if !backend.Of(work).InDryRun() {
+// siteOfStage returns the application's calls that have led to the running Stage. The library calls Stage too, for
+// the ticks of recurring messages and for the messages that a handler returns. ctx is the argument of Stage.
+func siteOfStage(ctx context.Context, work *uow.UnitOfWork) dryRunSite {
+	site := siteOfCaller(work)
+	if site == "" || insertsRecurringTicks() {
 		return ""
 	}
 
-	name := message.HandlerNameFromCtx(ctx)
-	if name == "" {
-		return ""
+	// A handler that has returned its messages is no longer on the call stack, so its name stands in for a line of code.
+	handler := message.HandlerNameFromCtx(ctx)
+	if site == introspect.UnknownSite && handler != "" {
+		return dryRunSite(fmt.Sprintf("the handler %q", handler))
 	}
-	return dryRunSite(fmt.Sprintf("the handler %q", name))
+
+	return site
+}
+
+// insertsRecurringTicks reports whether this goroutine is inserting the ticks of a recurring message. Their duplicates
+// are expected, because several replicas can insert the same tick.
+func insertsRecurringTicks() bool {
+	for function := range introspect.Callers {
+		if function == "router/internal/recurring.(*Schedule).appendTicks" {
+			return true
+		}
+	}
+
+	return false
 }
 
 // logIfSkipped logs e if its result shows that the outbox has skipped it as a duplicate.

@@ -37,7 +37,7 @@ var (
 	logInboxMissing = logline.Advisory{
 		Event:   "inbox_missing_for_broker",
 		Message: "WARNING: a broker's handler has no inbox",
-		Detail:  "Config.Inbox is nil, so messages are not deduplicated and may be processed twice. Failed messages are retried without backoff.",
+		Detail:  "Config.Inbox is nil, so messages are not deduplicated and may be processed twice.",
 		Remedy:  "Set Config.Inbox to inboxstore.New(work). If the handler is idempotent without an inbox, set EnableInbox to router.Off.",
 	}
 	// The field "settings" lists the fields of SubscriberConfig that an inner call sets, and the outermost call leaves

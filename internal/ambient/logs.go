@@ -25,7 +25,7 @@ var (
 		Remedy:  "Set SeparateInDryRun on the outbox publishers whose messages describe those writes. Review the other dry_run events and context_lost, and then remove uow.DryRun.",
 	}
 	// The fields "topic" and "message_uuid" describe the first message that was skipped at the call site. For messages
-	// that a handler returns or passes to Stage, the field "call_site" names that handler.
+	// that a handler returns, the field "call_site" names that handler.
 	logDuplicateSkipped = logline.Advisory{
 		Event:   "dry_run_duplicate_skipped",
 		Message: "WARNING: dry run: outbox skipped a duplicate",

@@ -91,6 +91,9 @@ var libraryPrefixes = []string{
 	"github.com/XSAM/otelsql", "github.com/ThreeDotsLabs/watermill",
 }
 
+// UnknownSite is the result of [CallSite] if none of the calls belongs to the application.
+const UnknownSite = "an unknown location"
+
 // CallSite returns the file and line of the application's calls, innermost first, up to the enclosing unit of work.
 // Errors and warnings about a lost context include the result. It lists several calls, because any of them may be
 // the one that replaced the context.
@@ -118,7 +121,7 @@ func CallSite() string {
 	}
 
 	if len(sites) == 0 {
-		return "an unknown location"
+		return UnknownSite
 	}
 
 	return strings.Join(sites, ", called from ")

@@ -203,6 +203,8 @@ func (s *Schedule) sendDueTicks(ctx context.Context) (now, done time.Time, err e
 
 // appendTicks appends the messages of ticks to the outbox in the transaction of ctx. It omits the ticks that
 // an alias has already sent.
+//
+// Package outboxstore recognizes ticks by this method's name on the call stack.
 func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Time) error {
 	var messages []*message.Message
 	for _, tick := range ticks {

@@ -67,20 +67,81 @@ func TestA29_SkippedDuplicateIsNotLoggedWithoutADryRun(t *testing.T) {
 	assert.NotContains(t, out.String(), duplicateSkipped)
 }
 
-// Each replica stages the same tick of a recurring message, so such a duplicate is no mistake.
-func TestA29_DryRunDoesNotLogADuplicateStagedOutsideAHandler(t *testing.T) {
+func TestA29_DryRunLogsADuplicateStagedOutsideAHandler(t *testing.T) {
 	s := newStage(t, "postgres", "dry run")
 	out := captureDefaultLog(t)
 	outbox := outboxstore.New(s.work)
 
-	for range 2 {
+	var pollerSite string
+	for range 3 {
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
-			return outbox.Stage(ctx, "events", message.NewMessage("tick-1", nil))
+			pollerSite = nextLine()
+			return outbox.Stage(ctx, "events", message.NewMessage("row-17", nil))
 		}))
 	}
 
-	assert.Equal(t, []string{"tick-1"}, s.events(t))
-	assert.NotContains(t, out.String(), duplicateSkipped)
+	assert.Equal(t, []string{"row-17"}, s.events(t))
+	assert.Equal(t, 1, strings.Count(out.String(), duplicateSkipped), out)
+	assert.Contains(t, out.String(), pollerSite)
+}
+
+// repeatingOutbox inserts each message twice, as two replicas can do with a tick.
+type repeatingOutbox struct{ *outboxstore.Store }
+
+func (o repeatingOutbox) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
+	if err := o.Store.Stage(ctx, topic, messages...); err != nil {
+		return err
+	}
+	return o.Store.Stage(ctx, topic, messages...)
+}
+
+func TestA29_DryRunDoesNotLogADuplicateTick(t *testing.T) {
+	s := newStage(t, "postgres", "dry run")
+	out := captureDefaultLog(t)
+
+	routerLog := testlog.New()
+	r, err := router.New(router.Config{
+		Outbox:    repeatingOutbox{outboxstore.New(s.work)},
+		Publisher: &fake.Publisher{},
+		Recurring: []router.Recurring{{Name: "poll", Cron: "* * * * * *", Topic: "events"}},
+	}, routerLog)
+	require.NoError(t, err)
+
+	stop := testutil.Run(t, r)
+	testutil.EventuallyEqual(t, "whether the outbox has a tick", true, func() bool { return len(s.events(t)) > 0 })
+	stop()
+
+	assert.NotContains(t, routerLog.String()+out.String(), duplicateSkipped)
+}
+
+func TestA29_DryRunLogsEachStageCallOfAHandler(t *testing.T) {
+	for name, cfg := range map[string]router.SubscriberConfig{"alone": {}, "shared": {Batch: 4}} {
+		t.Run(name, func(t *testing.T) {
+			s := newStage(t, "pgx", "dry run")
+			outbox := outboxstore.New(s.work)
+
+			routerLog := testlog.New()
+			r, err := router.New(router.Config{Inbox: inboxstore.New(s.work), Outbox: outbox, Publisher: &fake.Publisher{}}, routerLog)
+			require.NoError(t, err)
+
+			queue := fake.NewQueue(4, 4)
+			r.AddConsumerHandler("resend", "requests", router.Configure(queue, cfg), func(msg *message.Message) error {
+				if err := outbox.Stage(msg.Context(), "events", message.NewMessage("mail", nil)); err != nil {
+					return err
+				}
+				return outbox.Stage(msg.Context(), "events", message.NewMessage("letter", nil))
+			})
+
+			stop := testutil.Run(t, r)
+			queue.Send("first", "second", "third")
+			testutil.EventuallyEqual(t, "the number of acks", 3, queue.Acks)
+			stop()
+
+			assert.Equal(t, 2, strings.Count(routerLog.String(), duplicateSkipped), routerLog)
+			assert.Contains(t, routerLog.String(), "message_uuid=mail")
+			assert.Contains(t, routerLog.String(), "message_uuid=letter")
+		})
+	}
 }
 
 func TestA29_DryRunLogsAHandlersSkippedDuplicate(t *testing.T) {
@@ -125,7 +186,7 @@ func TestA29_DryRunLogsAHandlersSkippedDuplicate(t *testing.T) {
 			testutil.EventuallyEqual(t, "the number of acks", 3, queue.Acks)
 			stop()
 
-			// The line goes to log/slog while no handler has a transaction.
+			// The line goes to log/slog while no handler is running.
 			var lines []string
 			for line := range strings.Lines(routerLog.String() + "\n" + out.String()) {
 				if strings.Contains(line, duplicateSkipped) {
