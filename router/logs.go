@@ -409,6 +409,15 @@ var (
 	}
 )
 
+// The fields "disappeared" and "appeared" list the consumers. The line is logged once, between 25 seconds and an hour
+// after startup.
+var logPossibleRename = logline.Advisory{
+	Event:   "consumer_possibly_renamed",
+	Message: "WARNING: one consumer disappeared and another appeared",
+	Detail:  "Earlier heartbeats with this router's name and one of its consumers list the disappeared consumers, and no live heartbeat does. No heartbeat listed the appeared consumers before this router started.",
+	Remedy:  "If a handler was renamed, set SubscriberConfig.Consumer to its old consumer name, or it processes duplicates of earlier messages again. If the consumers are unrelated, ignore this line or add this event to Config.AcceptWarnings.",
+}
+
 var logSharedOutbox = logline.Advisory{
 	Event:   "shared_outbox_unfiltered",
 	Message: "WARNING: a shared outbox is forwarded unfiltered",

@@ -247,6 +247,8 @@ func (r *Router) startRecordingActivity() (stop func()) {
 			}
 			return consumers
 		},
+		OnPossibleRename: r.warnOfPossibleRename,
+		FormerNames:      r.formerConsumerNames,
 	}
 
 	stopHeartbeats := reporter.Start()

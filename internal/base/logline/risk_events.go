@@ -13,6 +13,7 @@ var RiskEvents = []string{
 	"chain_retry_queue_unsupported",
 	"configure_discards_settings",
 	"consumer_pauses_unavailable",
+	"consumer_possibly_renamed",
 	"context_lost",
 	"control_tables_unusable",
 	"database_can_lose_messages",
