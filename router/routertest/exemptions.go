@@ -10,7 +10,8 @@ import (
 // Exemptions lists what [Harness.Rehearse] accepts. Each finding prints the entry that exempts it.
 // An entry of Handlers, Tables or Columns that names nothing fails the test when it ends.
 type Exemptions struct {
-	// Handlers names the handlers that run only once, such as those whose mocks count calls.
+	// Handlers names the handlers that run only once, such as those whose mocks count calls,
+	// or fail the second call on purpose.
 	Handlers []string
 	// Tables names the tables whose repeated or omitted writes are harmless, such as a log of
 	// attempts. Write "table" or "schema.table", without quotes. Letter case is ignored.

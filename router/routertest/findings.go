@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 )
 
 // This file has the rules of [Harness.Rehearse], and the texts of its findings.
@@ -51,10 +54,55 @@ func (r *rehearsal) reportUnreadable(err error) {
 
 func (r *rehearsal) reportDropped() {
 	r.report(finding{
-		problem:   "a middleware acks the retry without calling the handler, so a crash loses the message",
-		remedy:    "remove the middleware that drops it, such as Deduplicator, and leave duplicates to the inbox",
+		problem: "a middleware acks the retry without calling the handler, so a crash loses the message",
+		remedy: "remove the middleware that drops it, such as Deduplicator, and leave duplicates to the inbox. " +
+			"If it records a success in a deferred function, move that code after its call of next, " +
+			"because Rehearse's interruption runs deferred functions with a nil error",
 		exemption: exemptionOf("Handlers", r.id.handler),
 	})
+}
+
+func (r *rehearsal) reportTimeout() {
+	r.report(finding{
+		problem:   "the handler's timeout has expired, and includes the time in which Rehearse has read the tables",
+		remedy:    "lengthen the timeout in this test, or list large tables in Exemptions.Tables, so that they are not read",
+		exemption: exemptionOf("Handlers", r.id.handler),
+	})
+}
+
+// reportFailedRetry reports a second run that has failed before its commit, which the first run had reached.
+func (r *rehearsal) reportFailedRetry(failure error) {
+	var changed []string
+	for _, t := range r.afterDefers.tables {
+		if r.afterDefers.differs(r.before, t) {
+			changed = append(changed, t.label)
+		}
+	}
+
+	f := finding{
+		problem: fmt.Sprintf("a retry fails, although the first run was about to commit: %q", failure.Error()),
+		remedy: "let the handler and its fakes accept a repeated call. " +
+			"A mock that allows one call, or a fake that fails its second call on purpose, needs the exemption",
+		// The second run fails whether or not a table is compared, so only a single run avoids the failure.
+		exemption: exemptionOf("Handlers", r.id.handler),
+	}
+
+	if len(changed) > 0 {
+		f.problem += ". The first run has changed these tables outside its transaction: " + strings.Join(changed, ", ")
+		f.remedy = r.unlessDryRun(outsideWriteRemedy) + ". Also " + f.remedy
+	}
+
+	r.report(f)
+}
+
+const outsideWriteRemedy = "write in transactional mode, through uow.Tx or uow.Ambient, or make the write idempotent"
+
+// unlessDryRun returns the remedy for an effect outside the transaction. In a dry run, correct code has such effects.
+func (r *rehearsal) unlessDryRun(remedy string) string {
+	if backend.Of(r.h.Work).InDryRun() {
+		return "end the dry run first, by removing uow.DryRun, because it commits writes and messages outside the transaction"
+	}
+	return remedy
 }
 
 // compareRuns applies the rules to a delivery whose second run has committed.
@@ -84,15 +132,21 @@ func (r *rehearsal) checkKey() {
 // as a leased handler does when it stores its idempotency key before a remote call.
 func (r *rehearsal) checkRepeatedWrites() {
 	for _, t := range r.second.committed.tables {
-		earlier, wasRead := r.first.committed.contents[t.quoted]
+		earlier, wasRead := r.afterDefers.contents[t.quoted]
 		later := r.second.committed.contents[t.quoted]
 		if !wasRead || earlier.stableSum == later.stableSum {
 			continue
 		}
 
+		// A middleware can undo its write in a deferred function, as with a lock's row. The second run has not reached
+		// that function yet, so the table then looks as it did at the same point of the first run.
+		if atCommit, ok := r.first.committed.contents[t.quoted]; ok && atCommit.stableSum == later.stableSum {
+			continue
+		}
+
 		f := finding{
 			problem:   fmt.Sprintf("a retry changes the table %s again, outside the transaction", t.label),
-			remedy:    "write in transactional mode, through uow.Tx or uow.Ambient, or make the write idempotent",
+			remedy:    r.unlessDryRun(outsideWriteRemedy),
 			exemption: exemptionOf("Tables", t.label),
 		}
 
@@ -128,31 +182,43 @@ func (r *rehearsal) rolledBackTables() (written []table) {
 	return written
 }
 
-const omissionRemedy = `keep the state that says "already done" in the transaction, or leave duplicates to the inbox`
-
 func (r *rehearsal) checkOmittedWrites() {
 	// The second run's transaction was asked only for the tables that the first has written.
 	for _, t := range r.second.inside.tables {
 		_, wasRead := r.second.committed.contents[t.quoted]
-		if !wasRead || r.second.inside.differs(r.second.committed, t) {
+		writesNothing := wasRead && !r.second.inside.differs(r.second.committed, t)
+		if !writesNothing && !r.addsFewerRows(t) {
 			continue
 		}
 
 		r.report(finding{
 			problem:   fmt.Sprintf("a retry omits the write to the table %s, which was rolled back", t.label),
-			remedy:    omissionRemedy,
+			remedy:    `keep the state that says "already done" in the transaction, or leave duplicates to the inbox`,
 			exemption: exemptionOf("Tables", t.label),
 		})
 	}
 }
 
+// addsFewerRows reports whether the second run's transaction has added fewer rows to t than that of the first run.
+func (r *rehearsal) addsFewerRows(t table) bool {
+	// After a write outside the transaction, the runs start from different rows, and may rightly add different numbers.
+	if r.before.differs(r.first.committed, t) || r.before.differs(r.second.committed, t) {
+		return false
+	}
+
+	atStart := r.before.contents[t.quoted].rows
+	first := r.first.inside.contents[t.quoted].rows
+	second := r.second.inside.contents[t.quoted].rows
+	return first > atStart && second < first
+}
+
 // checkOutbox applies the rules for repeated and omitted writes to the outbox, by topic.
 func (r *rehearsal) checkOutbox() {
-	repeated := r.second.committed.outboxAddedTo(r.first.committed)
+	repeated := r.second.committed.outboxAddedTo(r.afterDefers)
 	for _, topic := range slices.Sorted(maps.Keys(repeated)) {
 		r.reportTopic(topic,
 			fmt.Sprintf("a retry commits another outbox message for topic %q, outside the transaction", topic),
-			"publish with the handler's context, or derive the message's ID from the delivered message")
+			r.unlessDryRun("publish with the handler's context, or derive the message's ID from the delivered message"))
 	}
 
 	rolledBack := r.first.inside.outboxAddedTo(r.first.committed)
@@ -161,7 +227,7 @@ func (r *rehearsal) checkOutbox() {
 		if inserted[topic] < rolledBack[topic] {
 			r.reportTopic(topic,
 				fmt.Sprintf("a retry omits a message for topic %q, which was rolled back", topic),
-				"publish it in every run, even if the work is already done, or "+omissionRemedy)
+				"publish it in every run, even if the work is already done, and leave duplicates to the inbox")
 		}
 	}
 }
@@ -190,6 +256,18 @@ func (r *rehearsal) checkDirectPublications() {
 	}
 }
 
+// checkReturnedMessages checks the output of the middlewares. The outbox has taken the handler's own messages, so
+// Watermill publishes these directly, after the commit.
+func (r *rehearsal) checkReturnedMessages(produced []*message.Message) {
+	if len(produced) == 0 || r.h.rehearser.acceptsOutputLoss {
+		return
+	}
+
+	r.reportTopic(r.publishTopic,
+		fmt.Sprintf("a middleware returns a message for topic %q after the commit, so a crash loses that message", r.publishTopic),
+		"return the message from the handler, or wrap the handler function with the middleware instead of adding it to the router")
+}
+
 func (r *rehearsal) reportTopic(topic, problem, remedy string) {
 	if !r.h.rehearser.exempt.hasTopic(topic) {
 		r.report(finding{problem: problem, remedy: remedy, exemption: exemptionOf("Topics", topic)})
@@ -197,7 +275,7 @@ func (r *rehearsal) reportTopic(topic, problem, remedy string) {
 }
 
 // lossEvents are the warnings about a lost or repeated effect that only a delivery reveals. A passing test would hide
-// them in its log.
+// them in its log. docs/testing.md lists them too.
 var lossEvents = []string{
 	"context_lost",
 	"handler_error_swallowed",
@@ -208,17 +286,29 @@ var lossEvents = []string{
 	"middleware_failed_after_commit",
 }
 
-// findingInLog returns the text with which a log line fails the test, or "" if it does not. The line has its remedy.
-func (r *rehearser) findingInLog(line string, fields watermill.LogFields) string {
+// findingInLog returns the finding for a log line, or "" if the line does not fail the test.
+func (r *rehearser) findingInLog(msg string, fields watermill.LogFields) string {
 	event, _ := fields["event"].(string)
-	if !r.isOn() || !slices.Contains(lossEvents, event) || fields["accepted"] != nil {
+	if !r.isOn() || !slices.Contains(lossEvents, event) {
 		return ""
 	}
 
-	// Not every event has a field for the consumer.
-	if handler := r.runningHandler(); handler != "" {
-		line = fmt.Sprintf("handler %q: %s", handler, line)
+	problem := fmt.Sprintf("%s (%s in the log)", strings.TrimPrefix(msg, "WARNING: "), event)
+	if site, ok := fields["call_site"]; ok {
+		problem += fmt.Sprintf(", at %v", site)
 	}
 
-	return fmt.Sprintf("routertest: %s\nIf this is intended, add %q to Config.AcceptWarnings.", line, event)
+	// Not every event has a field for the consumer, and not every event occurs inside the middlewares.
+	if handler := r.runningHandler(); handler != "" {
+		problem = fmt.Sprintf("handler %q: %s", handler, problem)
+	} else if consumer, ok := fields["consumer"]; ok {
+		problem = fmt.Sprintf("consumer %q: %s", consumer, problem)
+	}
+
+	if !r.isNew(problem) {
+		return ""
+	}
+
+	return fmt.Sprintf("routertest: %s.\nFix: %v\nIf this is intended, add %q to Config.AcceptWarnings.",
+		problem, fields["remedy"], event)
 }

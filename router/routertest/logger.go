@@ -21,16 +21,22 @@ type logger struct {
 
 // testLog is the test's log, which all loggers that derive from one another share.
 type testLog struct {
-	mu sync.Mutex
-	t  testing.TB // nil after cleanup, because logging after the end of a test panics
+	mu       sync.Mutex
+	t        testing.TB // nil after cleanup, because logging after the end of a test panics
+	findings []string   // the lines that have failed the test
 }
 
 // newTestLog returns a log that writes to t until the test's cleanup, and then drops all lines.
+// The cleanup repeats the findings, which are hard to spot among the router's lines.
 func newTestLog(t testing.TB) *testLog {
 	out := &testLog{t: t}
 	t.Cleanup(func() {
 		out.mu.Lock()
 		defer out.mu.Unlock()
+
+		if len(out.findings) > 0 {
+			t.Log("routertest: all findings of Rehearse:\n\n" + strings.Join(out.findings, "\n\n"))
+		}
 		out.t = nil
 	})
 	return out
@@ -52,11 +58,23 @@ func (l *testLog) fail(line string) {
 
 	if l.t != nil {
 		l.t.Error(line)
+		l.findings = append(l.findings, line)
 	}
+}
+
+func (l *testLog) hasFindings() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.findings) > 0
 }
 
 func (l logger) Error(msg string, err error, fields watermill.LogFields) {
 	l.write(fmt.Sprintf("ERROR %s: %v", msg, err), fields)
+
+	// This logger has no warning level, so a warning arrives here unless the application has accepted it.
+	if finding := l.rehearser.findingInLog(msg, l.fields.Add(fields)); finding != "" {
+		l.out.fail(finding)
+	}
 }
 
 // Info omits two lines that would appear in every test, and that the test's author cannot act on.
@@ -86,11 +104,6 @@ func (l logger) write(msg string, fields watermill.LogFields) {
 	fields = l.fields.Add(fields)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		fmt.Fprintf(&line, " %s=%q", name, fmt.Sprint(fields[name]))
-	}
-
-	if finding := l.rehearser.findingInLog(line.String(), fields); finding != "" {
-		l.out.fail(finding)
-		return
 	}
 
 	l.out.print(line.String())

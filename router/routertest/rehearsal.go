@@ -1,6 +1,7 @@
 package routertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,8 @@ import (
 //  1. run passes the message to the application's middlewares, in a separate goroutine.
 //  2. atCommit records the first run, and returns an error that rolls back its transaction.
 //  3. insideMiddlewares drops that error, and ends the goroutine. Unlike an error or a panic, runtime.Goexit causes no
-//     retry and fills no poison queue. Unlike a success, it lets no middleware record the message as done.
+//     retry and fills no poison queue. It skips the code after a middleware's call of next. Deferred functions
+//     do run, unlike in a crash, and a named error result is then nil.
 //  4. run passes the message to the middlewares again. atCommit records the second run, and lets it commit.
 
 // errInterrupted rolls back the first run. Only the library's inner stages receive it.
@@ -36,6 +38,7 @@ type rehearsal struct {
 
 	before         snapshot // the committed data before the first run
 	logStart       int      // the length of the broker's log before the first run
+	publishTopic   string   // where Watermill publishes the messages that the middlewares return
 	forgetFirstRun func()   // removes the first run's result from the delivery
 
 	// mu guards the fields below, because a middleware can call the next stage from other goroutines.
@@ -43,8 +46,10 @@ type rehearsal struct {
 	phase          phase
 	msg            *message.Message // as the middlewares have last passed it on; nil if they have not in this phase
 	first, second  runRecord
-	hasSecondRun   bool // second is set
-	endedGoroutine bool // insideMiddlewares has called runtime.Goexit
+	afterDefers    snapshot // the committed data once the middlewares' deferred functions of the first run have run
+	secondErr      error    // the latest error of the inner stages in the second run, which a middleware may hide
+	hasSecondRun   bool     // second is set
+	endedGoroutine bool     // insideMiddlewares has called runtime.Goexit
 }
 
 // phase is the progress of a rehearsal.
@@ -61,7 +66,7 @@ const (
 // runRecord describes a run just before its commit.
 type runRecord struct {
 	key       inbox.Key
-	logEnd    int      // the length of the broker's log
+	logEnd    int      // the length of the broker's log; for the first run, after its deferred functions
 	inside    snapshot // the data as the run's transaction sees it
 	committed snapshot // the data without the writes of that transaction
 }
@@ -82,23 +87,54 @@ func (r *rehearsal) run(msg *message.Message, next message.HandlerFunc) (produce
 	ctx := msg.Context()
 	asDelivered := delivery.Capture(msg)
 	r.logStart = len(r.h.broker.publications())
+	r.publishTopic = message.PublishTopicFromCtx(ctx)
 	r.forgetFirstRun = r.delivery.Checkpoint()
 
 	r.delivery.SetRehearsal(&delivery.Rehearsal{InsideMiddlewares: r.insideMiddlewares, AtCommit: r.atCommit})
 	defer r.delivery.SetRehearsal(nil)
+	defer r.concludeOnPanic()
 
 	if returned := r.callInGoroutine(func() { produced, err = next(msg) }); !returned {
 		if !r.hasEndedGoroutine() {
 			runtime.Goexit() // the application has called it, for example through t.Fatal
 		}
 
+		r.recordDeferredEffects()
 		asDelivered.Restore(msg)
 		msg.SetContext(ctx)
 		produced, err = next(msg)
 	}
 
-	r.conclude(err)
+	r.conclude(produced, err)
 	return produced, err
+}
+
+// recordDeferredEffects records what the middlewares' deferred functions have done, which belongs to the first run.
+func (r *rehearsal) recordDeferredEffects() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.first.logEnd = len(r.h.broker.publications())
+	r.afterDefers = r.readCommittedOrAbandon()
+}
+
+// readCommittedOrAbandon reads the committed data. If that fails, it fails the test and ends the rehearsal.
+func (r *rehearsal) readCommittedOrAbandon() snapshot {
+	data, err := r.h.readCommitted(r.before.outboxStart)
+	if err != nil {
+		r.reportUnreadable(err)
+		r.phase = abandoned
+	}
+	return data
+}
+
+// concludeOnPanic treats a panic as a failure, and passes it on. A mock panics after an extra call, for example.
+// The method must be deferred.
+func (r *rehearsal) concludeOnPanic() {
+	if value := recover(); value != nil {
+		r.conclude(nil, fmt.Errorf("panic: %v", value))
+		panic(value)
+	}
 }
 
 // callInGoroutine waits for fn, and reports false if fn has called runtime.Goexit. It passes on a panic.
@@ -138,7 +174,7 @@ func callInterruptible(fn func()) { fn() }
 func obstacleToGoexit() string {
 	// A half-open breaker would wait for the result of its trial, and reject all messages indefinitely.
 	if introspect.InCircuitBreaker() {
-		return "a circuit breaker needs the result of each call"
+		return "a circuit breaker of package gobreaker needs the result of each call"
 	}
 
 	for function := range introspect.Callers {
@@ -186,8 +222,11 @@ func (r *rehearsal) endRun(err error) (interrupted bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.phase == inSecondRun && r.hasSecondRun && err == nil {
-		r.phase = committed
+	if r.phase == inSecondRun {
+		r.secondErr = err
+		if r.hasSecondRun && err == nil {
+			r.phase = committed
+		}
 	}
 	if r.phase != rollingBack {
 		return false
@@ -198,11 +237,8 @@ func (r *rehearsal) endRun(err error) (interrupted bool) {
 	r.hasSecondRun = false
 
 	// The transaction has ended, so none of its locks can block this read.
-	r.first.committed, err = r.h.readCommitted(r.before.outboxStart)
-	if err != nil {
-		r.reportUnreadable(err)
-		r.phase = abandoned
-	}
+	r.first.committed = r.readCommittedOrAbandon()
+	r.afterDefers = r.first.committed // stays if only the handler runs again
 
 	return true
 }
@@ -220,14 +256,24 @@ func (r *rehearsal) atCommit(ctx context.Context, key inbox.Key) error {
 		return nil
 	}
 
+	var interruption error
 	switch r.phase {
 	case inFirstRun:
-		return r.interruptFirstRun(ctx, key)
+		interruption = r.interruptFirstRun(ctx, key)
 	case inSecondRun:
 		r.recordSecondRun(ctx, key)
 	case rollingBack, committed, abandoned:
+		return nil
 	}
-	return nil
+
+	// The deadline has passed during the reads, which may therefore be incomplete.
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		r.reportTimeout()
+		r.phase = abandoned
+		return nil
+	}
+
+	return interruption
 }
 
 // interruptFirstRun records the first run, and returns errInterrupted unless the transaction is unusable.
@@ -245,10 +291,8 @@ func (r *rehearsal) interruptFirstRun(ctx context.Context, key inbox.Key) error 
 
 // recordSecondRun records the second run. It is called again if a conflict repeats that run.
 func (r *rehearsal) recordSecondRun(ctx context.Context, key inbox.Key) {
-	outside, err := r.h.readCommitted(r.before.outboxStart)
-	if err != nil {
-		r.reportUnreadable(err)
-		r.phase = abandoned
+	outside := r.readCommittedOrAbandon()
+	if r.phase == abandoned {
 		return
 	}
 
@@ -270,23 +314,34 @@ func (r *rehearsal) abandonUnusable(err error) {
 	r.phase = abandoned
 }
 
-// conclude reports the findings after the middlewares have returned err.
-func (r *rehearsal) conclude(err error) {
+// conclude reports the findings after the middlewares have returned produced and err.
+func (r *rehearsal) conclude(produced []*message.Message, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	failure := cmp.Or(r.secondErr, err)
 
 	switch {
 	case r.overlaps.Load():
 		r.noteOverlap()
 	case r.phase == committed:
 		r.compareRuns()
-	case r.phase != inSecondRun:
-		// The first run has failed, or was a duplicate, so there was no commit to interrupt.
-	case r.msg == nil && err == nil:
+		if err == nil {
+			r.checkReturnedMessages(produced)
+		}
+	case r.phase != inSecondRun || r.h.ctx.Err() != nil:
+		// There was no commit to interrupt, the rehearsal was abandoned, or the test has ended.
+	case r.msg == nil && failure == nil:
 		r.reportDropped()
+	case r.hasSecondRun && errors.Is(failure, context.DeadlineExceeded):
+		r.reportTimeout()
+	case r.hasSecondRun:
+		// The commit itself has failed, as for a deferred constraint. The first run's commit was never tried.
+		r.noteSkipped("its commit has failed")
+	case failure == nil || errors.Is(failure, delivery.ErrPaused):
+		r.noteSkipped("its second run was paused, nacked or skipped as a duplicate")
 	default:
-		// The harness reports a failure like any other, but its cause may be a leftover of the first run.
-		r.h.noteOnce("the second run of handler %q has not committed, although its first run was about to", r.id.handler)
+		r.reportFailedRetry(failure)
 	}
 }
 

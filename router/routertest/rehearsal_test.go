@@ -235,16 +235,6 @@ func TestRehearsalLeavesFailuresAsTheyAre(t *testing.T) {
 			handle: func(*service, *message.Message) error { panic("broken") },
 			want:   "broken",
 		},
-		"only the second run fails": {
-			handle: func(s *service, m *message.Message) error {
-				s.Log("a run")
-				if s.countNotes("a run") == 2 {
-					return errUnavailable
-				}
-				return s.book(m)
-			},
-			want: errUnavailable.Error(),
-		},
 		"rollback by the handler": {
 			handle: func(_ *service, m *message.Message) error {
 				tx, err := uow.Tx[*sql.Tx](m.Context())

@@ -21,19 +21,28 @@ import (
 // middlewares and the handler again. The interruption spends no attempt, and no middleware receives
 // an error. Rehearse fails the test, with the handler's name and a remedy, if:
 //
-//   - The second run changes a table outside its transaction. Columns of a time type are ignored.
-//   - The second run omits the first run's writes to a table or its outgoing messages, or a
+//   - The second run fails before its commit.
+//   - The second run changes a table outside its transaction, before its commit. Columns of a time
+//     type are ignored. A write after the commit is not seen.
+//   - The second run omits all writes to a table, adds fewer rows or outgoing messages, or a
 //     middleware drops the message.
 //   - The second run publishes to [Harness.Publisher] under a new ID, or after its commit.
+//   - A middleware adds a message to the output, unless [router.Config.AcceptOutputLoss] is set.
 //   - The runs have different message IDs or idempotency keys.
 //   - The router logs that a message or a write may be lost or repeated, as with context_lost.
+//     That event is logged once per pool and call site, so an earlier test on the pool can hide it.
 //
 // A fake of a remote service receives the calls of both runs. Let it skip a known idempotency key,
-// as the provider does, and assert on its effects.
+// as the provider does, and assert on its effects. Only that assertion finds a repeated call.
 //
 // The first run leaves the middlewares through [runtime.Goexit], so they must release their locks
-// with defer. The pool needs at least two connections. Rehearse logs once what it cannot rehearse,
-// such as a dead hook, a batch of several messages, or a table with more than 50,000 rows.
+// with defer. Deferred functions then see a nil error, so they must not record a success. Behind
+// Watermill's CircuitBreaker (package gobreaker), only the handler runs again. Exempt the handlers
+// behind any other circuit breaker.
+//
+// The pool needs at least two connections. Reading the tables counts toward a handler's timeout.
+// Rehearse logs once what it cannot rehearse, such as a dead hook, a batch of several messages, or
+// a table with more than 50,000 rows.
 //
 // Each call adds its exemptions to those of earlier calls. To exempt a log event, list it in
 // [router.Config.AcceptWarnings]. See docs/testing.md#rehearsing-a-crash.
@@ -55,7 +64,8 @@ func (h *Harness) Rehearse(exemptions ...Exemptions) {
 
 // rehearser is the state that the rehearsals of one harness share.
 type rehearser struct {
-	exempt exemptionSet
+	exempt            exemptionSet
+	acceptsOutputLoss bool // the router's Config.AcceptOutputLoss
 
 	// tooLarge has the quoted names of the tables that have exceeded maxComparedRows. They are not read again.
 	tooLarge sync.Map
@@ -178,7 +188,8 @@ func (h *Harness) prepareRehearsals() error {
 
 // finishRehearsing runs when the test ends.
 func (h *Harness) finishRehearsing() {
-	if h.t.Failed() {
+	// Without a finding, the failure may come from an assertion that does not expect two runs.
+	if h.t.Failed() && !h.log.hasFindings() {
 		h.t.Log("routertest: Rehearse runs each handler twice, so a fake that counts calls sees both runs, and a middleware must release its locks with defer")
 	}
 

@@ -134,6 +134,19 @@ func (s *service) around(fn func(m *message.Message, next func() error) error) {
 	})
 }
 
+// addMiddlewareWithOutput adds the handler "billing", and a middleware that returns a message for the topic "billed".
+func (s *service) addMiddlewareWithOutput() {
+	s.h.Router.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(m *message.Message) ([]*message.Message, error) {
+			produced, err := next(m)
+			return append(produced, newOrder("audit-"+m.UUID)), err
+		}
+	})
+
+	s.h.Router.AddHandler("billing", "orders", s.h.Subscriber, "billed", s.h.Publisher,
+		func(m *message.Message) ([]*message.Message, error) { return nil, s.book(m) })
+}
+
 func newOrder(id string) *message.Message { return message.NewMessage(id, []byte(id)) }
 
 // onlyOnce returns a handler that calls fn for each ID once, as a cache of handled IDs would.

@@ -86,13 +86,14 @@ func (h *Harness) setUp(cfg router.Config) error {
 	}
 
 	if _, taken := unitsOfWorkInUse.LoadOrStore(h.Work, true); taken {
-		return errors.New("another harness is using this unit of work, and they would take each other's messages; give each harness its own database, schema or table names")
+		return errors.New("another harness is using this unit of work, and they would take each other's messages; give each harness its own database or schema, or, without Rehearse, its own table names")
 	}
 	h.t.Cleanup(func() { unitsOfWorkInUse.Delete(h.Work) })
 
 	// openStores sets h.DB only if it has created the temporary database.
 	temporary := h.DB != nil
 	h.log = newTestLog(h.t)
+	h.rehearser.acceptsOutputLoss = cfg.AcceptOutputLoss
 	logger := logger{out: h.log, rehearser: &h.rehearser, temporaryDatabase: temporary}
 	replacePublishers(&cfg, h.Publisher)
 

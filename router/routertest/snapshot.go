@@ -14,7 +14,7 @@ import (
 
 // This file reads the application's tables and the outbox for a rehearsal.
 
-// maxComparedRows is the size above which a table is skipped. A rehearsal reads each table up to five times.
+// maxComparedRows is the size above which a table is skipped. A rehearsal reads each table up to six times.
 const maxComparedRows = 50_000
 
 // snapshot describes the data at one moment, as one connection sees it.

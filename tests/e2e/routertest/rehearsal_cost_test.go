@@ -103,10 +103,10 @@ func TestRehearsalCostGrowsNoFasterThanTheTables(t *testing.T) {
 		s.fillLedger(4)
 		large := deliver()
 
-		// The catalog and the outbox cost the same, and each additional row is read five times.
-		require.Len(s.T, small.queries, 1+3+5+5, "the outbox's start, three catalogs, and five reads of the outbox and the ledger")
+		// The catalog and the outbox cost the same, and each additional row is read six times.
+		require.Len(s.T, small.queries, 1+4+6+6, "the outbox's start, four catalogs, and six reads of the outbox and the ledger")
 		require.Len(s.T, large.queries, len(small.queries))
-		require.Equal(s.T, 5*(10_000-100), large.rows-small.rows)
+		require.Equal(s.T, 6*(10_000-100), large.rows-small.rows)
 		require.Empty(s.T, s.notes)
 		s.requireFindings()
 	}, "sqlite", "postgres", "mysql")
@@ -169,7 +169,7 @@ func TestRehearsalReadsOnlyNewOutboxRows(t *testing.T) {
 			}
 		}
 
-		require.Equal(s.T, 6, checked, "the highest row number, and five snapshots")
+		require.Equal(s.T, 7, checked, "the highest row number, and six snapshots")
 	}, "sqlite", "postgres", "mysql")
 }
 

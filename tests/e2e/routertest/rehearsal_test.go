@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var (
@@ -156,4 +159,19 @@ func TestRehearsalOnSchemasAndPartitions(t *testing.T) {
 
 		s.requireFindings("a retry changes the table billing.ledger again")
 	}, "postgres", "pgx")
+}
+
+func TestRehearsalInADryRunSaysToEndIt(t *testing.T) {
+	onEachDatabase(t, func(s *site) {
+		h := s.newHarness()
+		dryRun := uow.Ambient(h.Work, uow.DryRun())
+		s.Cleanup(func() { _ = dryRun.Close() })
+
+		publisher := h.Outbox.Publisher(outboxstore.PublisherConfig{SeparateInDryRun: true})
+		s.deliverTo(h, "bill", transactionalMode, func(m *message.Message) error {
+			return publisher.Publish("billed", message.NewMessageWithContext(m.Context(), watermill.NewUUID(), nil))
+		})
+
+		s.requireFindings("outside the transaction.\nFix: end the dry run first")
+	}, "postgres", "mysql")
 }
