@@ -238,11 +238,14 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 	}
 	defer handling.End()
 
-	// A call that has lost the handler's context can reach the logger only through the pool's gate.
-	gate := backend.Of(h.work).Gate()
-	reporter := (*poolReporter)(&h.unitOfWork.cfg)
-	gate.AddLeasedHandler(reporter)
-	defer gate.RemoveLeasedHandler(reporter)
+	// A call that has lost a leased handler's context logs its warning with log/slog. A rehearsal must see that
+	// warning, and such a call can reach the router's logger only through the pool's gate.
+	if delivery.FromContext(ctx).Rehearsal() != nil {
+		gate := backend.Of(h.work).Gate()
+		reporter := (*poolReporter)(&h.unitOfWork.cfg)
+		gate.AddLeasedHandler(reporter)
+		defer gate.RemoveLeasedHandler(reporter)
+	}
 
 	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)

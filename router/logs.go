@@ -415,7 +415,7 @@ var logPossibleRename = logline.Advisory{
 	Event:   "consumer_possibly_renamed",
 	Message: "WARNING: one consumer disappeared and another appeared",
 	Detail:  "Earlier heartbeats with this router's name and one of its consumers list the disappeared consumers, and no live heartbeat does. No heartbeat listed the appeared consumers before this router started.",
-	Remedy:  "If a handler was renamed, set SubscriberConfig.Consumer to its old consumer name, or it processes duplicates of earlier messages again. If the consumers are unrelated, ignore this line or add this event to Config.AcceptWarnings.",
+	Remedy:  "A renamed handler processes duplicates of earlier messages again. Setting SubscriberConfig.Consumer to the old name prevents that, but then duplicates of the messages since the rename run again, and the new name's stored messages have no handler. If the consumers are unrelated, ignore this line or add this event to Config.AcceptWarnings.",
 }
 
 var logSharedOutbox = logline.Advisory{

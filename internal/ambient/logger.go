@@ -9,7 +9,7 @@ import (
 )
 
 // Logger writes each warning once per pool and call site. It uses the router's logger while a handler has a
-// transaction or runs under a lease, and otherwise [log/slog].
+// transaction or a leased handler is being rehearsed, and otherwise [log/slog].
 type Logger struct {
 	// Gate is the state that all users of the pool share. It remembers which warnings were logged, and knows the
 	// running handlers, through which the router's logger is reached.

@@ -39,7 +39,7 @@ type Gate struct {
 	admittedAboveLimit []*Request            // open requests that were admitted above the limit, outermost first
 	waitingNested      list.List             // the waiting requests that have parents
 	stalls             stallDetector
-	leasedHandlers     map[Reporter]int // the number of running leased handlers, by their reporter
+	leasedHandlers     map[Reporter]int // the number of leased handlers in a rehearsal, by their reporter
 }
 
 // newGate returns a gate for the pool whose statistics stats returns. If fixed is true, the gate reads the pool's size

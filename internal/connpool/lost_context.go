@@ -19,8 +19,8 @@ func (g *Gate) Reporter() Reporter {
 	return nil
 }
 
-// AddLeasedHandler records that a leased handler is running, until the call of [Gate.RemoveLeasedHandler]. Such a
-// handler has no transaction, so [Gate.Reporter] does not find it. g may be nil.
+// AddLeasedHandler records that a leased handler is being rehearsed, until the call of [Gate.RemoveLeasedHandler].
+// Such a handler has no transaction, so [Gate.Reporter] does not find it. g may be nil.
 func (g *Gate) AddLeasedHandler(r Reporter) {
 	if g == nil {
 		return

@@ -64,7 +64,7 @@ func (r *rehearsal) reportDropped() {
 
 func (r *rehearsal) reportTimeout() {
 	r.report(finding{
-		problem:   "the handler's timeout has expired, and includes the time in which Rehearse has read the tables",
+		problem:   "the handler's timeout has expired, and can include both runs and the time in which Rehearse has read the tables",
 		remedy:    "lengthen the timeout in this test, or list large tables in Exemptions.Tables, so that they are not read",
 		exemption: exemptionOf("Handlers", r.id.handler),
 	})

@@ -333,7 +333,7 @@ func (r *rehearsal) conclude(produced []*message.Message, err error) {
 		// There was no commit to interrupt, the rehearsal was abandoned, or the test has ended.
 	case r.msg == nil && failure == nil:
 		r.reportDropped()
-	case r.hasSecondRun && errors.Is(failure, context.DeadlineExceeded):
+	case errors.Is(failure, context.DeadlineExceeded):
 		r.reportTimeout()
 	case r.hasSecondRun:
 		// The commit itself has failed, as for a deferred constraint. The first run's commit was never tried.

@@ -40,7 +40,9 @@ import (
 // Watermill's CircuitBreaker (package gobreaker), only the handler runs again. Exempt the handlers
 // behind any other circuit breaker.
 //
-// The pool needs at least two connections. Reading the tables counts toward a handler's timeout.
+// The pool needs at least two connections. A handler's timeout can include both runs and the
+// reading of the tables.
+//
 // Rehearse logs once what it cannot rehearse, such as a dead hook, a batch of several messages, or
 // a table with more than 50,000 rows.
 //

@@ -241,9 +241,12 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 				require.Equal(t, map[string][]string{"dry run": ids}[mode], s.events(t))
 
 				logged := routerLog.String()
+				if kind == "leased" { // no handler has a transaction
+					logged += out.String()
+				}
+
 				require.Equal(t, "context_lost", findings(t, logged))
 				require.Contains(t, logged, site)
-				require.NotContains(t, out.String(), "event=context_lost")
 			})
 		}
 	}
