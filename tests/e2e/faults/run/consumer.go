@@ -102,7 +102,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 
 		subscribers[consumer] = subscribing{subscriber, func() {
 			if began.Add(1) == int64(len(topics)) {
-				ready()
+				go whenReady(ctx, r, ready)
 			}
 		}}
 	}
@@ -133,6 +133,18 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 
 	r.AddHandler(billing, topics[billing], subscribers[billing], topics[mailing], nil, s.bill)
 	return r.Run(ctx)
+}
+
+// whenReady calls ready once the router has started. That can fail even after the broker's subscriptions have
+// succeeded, because a throttled handler reads the database when it subscribes.
+func whenReady(ctx context.Context, r *router.Router, ready func()) {
+	for ctx.Err() == nil {
+		if r.Ready(ctx) == nil {
+			ready()
+			return
+		}
+		pause(ctx, 100*time.Millisecond)
+	}
 }
 
 // runByHand runs billing on Watermill's router, with a handler that manages the inbox manually.
