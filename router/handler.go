@@ -114,6 +114,11 @@ func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 	if err != nil {
 		return err
 	}
+
+	runsInHarness := testhook.In[testhook.Driver](ctx) != nil
+	if runsInHarness {
+		h.stages.Rehearsal = delivery.RehearsalStage
+	}
 	if subscriberKnown {
 		h.detectUnpublishableOutput(r.startingPublisher.Load())
 	}

@@ -29,6 +29,16 @@ func (d *Delivery) Rehearsal() *Rehearsal {
 // SetRehearsal sets the hooks of the delivery's later runs. nil removes them.
 func (d *Delivery) SetRehearsal(r *Rehearsal) { d.rehearsal.Store(r) }
 
+// RehearsalStage is the middleware that calls [Rehearsal.InsideMiddlewares] if the delivery is being rehearsed.
+func RehearsalStage(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if r := FromContext(msg.Context()).Rehearsal(); r != nil {
+			return r.InsideMiddlewares(msg, next)
+		}
+		return next(msg)
+	}
+}
+
 // RehearseCommit calls [Rehearsal.AtCommit] if the delivery of ctx is being rehearsed.
 func RehearseCommit(ctx context.Context, key inbox.Key) error {
 	if r := FromContext(ctx).Rehearsal(); r != nil {

@@ -50,6 +50,7 @@ type Stages struct {
 	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
 	Limit            message.HandlerMiddleware // limits the concurrent runs of the inner stages
 
+	Rehearsal   message.HandlerMiddleware // lets package routertest interrupt a run; nil in production
 	Strict      message.HandlerMiddleware // applies Config.Strict, for example by failing a message whose ID was changed
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
 	AmbiguousID message.HandlerMiddleware // see [Attempts.ReportAmbiguousID]
@@ -156,23 +157,13 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 		transaction = withoutNil(s.sharedUnlessRedelivered(transaction))
 	}
 
-	stages := withoutNil(rehearseIfRequested, s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
+	stages := withoutNil(s.Rehearsal, s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
 	stages = append(stages, transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
 
 	return append(stages, withoutNil(s.RejectOutput, s.DelayOutput, s.aroundHandler)...)
-}
-
-// rehearseIfRequested is the stage that calls [delivery.Rehearsal.InsideMiddlewares]. It does nothing in production.
-func rehearseIfRequested(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		if r := delivery.FromContext(msg.Context()).Rehearsal(); r != nil {
-			return r.InsideMiddlewares(msg, next)
-		}
-		return next(msg)
-	}
 }
 
 // pauseAndAttempts is the stage that combines Pause and Attempts, either of which may be nil. Pause is the outer one,
