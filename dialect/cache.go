@@ -14,6 +14,7 @@ var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 var parsedFiles sync.Map
 
 // rewrittenFiles is like parsedFiles, but its SQL is ready to run with the default table names.
+// [Dialect.Queries] returns copies of its entries, because a caller may change them.
 var rewrittenFiles sync.Map
 
 // unknownNames caches the result of [Dialect.Unknown] for the built-in files, as a map from cacheKey to []string.
