@@ -36,11 +36,12 @@ func AfterCommit(ctx context.Context, fn func()) error {
 	return innermostTx(ctx).registerHook(ctx, commitHook(fn))
 }
 
-// AfterEnd registers fn to run once, with true after a commit or with false after a rollback. If
-// the savepoint in which fn was registered is rolled back, fn runs at that point, with false.
+// AfterEnd is for the stores, not for applications. It registers fn to run once, with true after a
+// commit or with false after a rollback. If the savepoint in which fn was registered is rolled
+// back, fn runs at that point, with false.
 //
-// AfterEnd is intended for stores. It uses the transaction of this unit of work, whereas
-// [AfterCommit] uses the innermost transaction. It returns the same errors as AfterCommit.
+// AfterEnd uses the transaction of this unit of work, whereas [AfterCommit] uses the innermost
+// transaction. It returns the same errors as AfterCommit.
 func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) error {
 	return w.findTx(ctx).registerHook(ctx, endHook(fn))
 }

@@ -252,8 +252,8 @@ func (s *Subscriber) TransportProperties(string) transport.Properties {
 
 func (s *Subscriber) inFlightLimit() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
 
-// WithInFlight returns a subscriber like s with an in-flight limit of n. router.Parallel calls it.
-// Closing either subscriber closes both.
+// WithInFlight is for router.Parallel, not for applications. It returns a subscriber like s with an
+// in-flight limit of n. Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
 
@@ -265,8 +265,9 @@ func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	return &sized
 }
 
-// WithBatches is like WithInFlight with twice maxMessages, so that one batch can fill while another is
-// handled. It does not change an InFlight that is set. The router calls it for batch handlers and shared transactions.
+// WithBatches is for the router, not for applications. It is like WithInFlight with twice
+// maxMessages, so that one batch can fill while another is handled. It does not change an InFlight
+// that is set. The router calls it for batch handlers and shared transactions.
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 	limit := cmp.Or(s.cfg.InFlight, 2*maxMessages)
 
