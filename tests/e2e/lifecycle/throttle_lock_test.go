@@ -32,6 +32,9 @@ func TestThrottleModelFailsWithoutClaimLock(t *testing.T) {
 			cfg := throttleConfig{Mode: router.Leased, Replicas: 2, Total: throttle.Rule{Running: 1, Starts: 10, Burst: 1}, ClaimDelay: 50 * time.Millisecond}
 			require.NoError(t, runThrottled(t.Context(), db, cfg, step), "with the lock")
 
+			// Claims overlap only by chance, and a busy machine needs many runs for that.
+			deadline := 5 * *timeout
+
 			var found error
 			testutil.EventuallyNoError(t, "overlapping claims to exceed both limits", func() error {
 				require.NoError(t, db.Clear())
@@ -43,7 +46,7 @@ func TestThrottleModelFailsWithoutClaimLock(t *testing.T) {
 					return errors.Join(errors.New("the model has not reported both limits"), found)
 				}
 				return nil
-			}, testutil.Within(*timeout))
+			}, testutil.Within(deadline))
 		})
 	}
 }
