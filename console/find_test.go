@@ -140,7 +140,7 @@ func TestE13_SearchBoxSharesOneRowLimit(t *testing.T) {
 	b.many(t, 30_000)
 	b.fill(t, 30_000, "INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) SELECT 'orders', 'o-' || i, x'7b7d', '{}', 1")
 
-	pages := b.followSearch(t, "Ann <nobody@example.com>")
+	pages := b.followSearch(t, "Support <support@example.com>")
 
 	require.Len(t, pages, 2)
 	require.Equal(t, "No match so far.", verdict(pages[0]))
