@@ -336,6 +336,27 @@ func TestB7_CQRSIgnoresAnUnfinishedReplay(t *testing.T) {
 	}
 }
 
+// A message whose process has died has no failure on record. GiveUp stores an error for it, which protects its replay.
+func TestB7_CQRSIgnoresTheReplayOfAnExpiredLease(t *testing.T) {
+	s := newRefunds(t)
+	envelope := outboxstore.Envelope{Topic: "in", Message: namedMessage("a", "Refund")}
+	_, err := s.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "refunds", Envelope: envelope})
+	require.NoError(t, err)
+
+	const expireLease = "UPDATE inbox_stored SET state = 'leased', lease_owner = 'crashed', receipt = 'token', lease_until = 1"
+	_, err = s.db.ExecContext(t.Context(), expireLease)
+	require.NoError(t, err)
+	_, err = s.inbox.GiveUp(t.Context(), s.await("a", "running").Seq)
+	require.NoError(t, err)
+
+	s.renamed.Store(true)
+	s.addEventHandler()
+	testutil.Run(t, s)
+	s.replay("a", "dead")
+
+	require.Contains(t, s.await("a", "dead").LastError, "cqrs ignored")
+}
+
 func TestB7_CQRSIgnoresAReplayInMemory(t *testing.T) {
 	for name, deliver := range map[string]func(*refunds){
 		"from the broker": func(s *refunds) { s.send("a", "Refund") },
