@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // Activity is the number of processed, failed and dead messages per minute or hour, which services record in a
@@ -112,7 +112,7 @@ func (c *activityCache) readView(ctx context.Context, r activityRange, owner *co
 			c.tables[b] = activity.NewCountsTable(b.unitOfWork)
 		}
 
-		seriesByName, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)
+		seriesByName, err := c.tables[b].Read(ctx, storage.Box(b.name), r.span)
 		v.Missing = errors.Is(err, errors.ErrUnsupported)
 		if err != nil && !v.Missing {
 			return err

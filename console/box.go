@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -60,9 +61,9 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 		name:           name,
 		unitOfWork:     work,
 		statements:     db,
-		contentReader:  search.NewReader(work, optional.Box(name)),
+		contentReader:  search.NewReader(work, storage.Box(name)),
 		markStatements: optional.New(work, "console_marks.sql"),
-		stateReader:    msgstate.NewReader(work, optional.Box(name)),
+		stateReader:    msgstate.NewReader(work, storage.Box(name)),
 		throttles:      throttlesCache{statements: optional.New(work, "throttle_operator.sql")},
 
 		hasIndexedListStatement: db.Has(name + "_open" + sqlrun.IndexedSuffix),

@@ -43,7 +43,7 @@ func TestE2_MessageWithAnExpiredLeaseCanBeGivenUp(t *testing.T) {
 		b.accept(t, "m", time.Time{})
 		leaseFor := func(seconds string) {
 			_, err := b.db.Exec("UPDATE inbox_stored SET state = 'leased', lease_owner = 'a', rejections = 1, last_error = 'no rate', " +
-				"receipt = '00000000-0000-0000-0000-000000000000', lease_until = " + b.inSeconds(seconds))
+				"lease_token = '00000000-0000-0000-0000-000000000000', lease_until = " + b.inSeconds(seconds))
 			require.NoError(t, err)
 		}
 

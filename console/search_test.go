@@ -53,7 +53,7 @@ func (b *bench) storeBoth(t *testing.T, id, order string, due time.Time) {
 func TestE13_EveryListCanBeSearched(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		const finish = "last_error = 'no rate', finished_at = due_at, state = "
-		const lease = "state = 'leased', lease_owner = 'a', receipt = '00000000-0000-0000-0000-000000000000', lease_until = due_at"
+		const lease = "state = 'leased', lease_owner = 'a', lease_token = '00000000-0000-0000-0000-000000000000', lease_until = due_at"
 		states := map[string][2]string{
 			"scheduled": {"attempt = 0", "attempt = 0"}, "pending": {"attempt = 0", "attempt = 0"}, "retrying": {"rejections = 1", "rejections = 1"},
 			"running": {lease, lease}, "dead": {finish + "'dead'", finish + "'dead'"}, "processed": {finish + "'processed'", finish + "'forwarded'"},

@@ -19,13 +19,7 @@ var parsedFiles sync.Map
 // [Dialect.Queries] returns copies of its entries, because a caller may change them.
 var rewrittenFiles sync.Map
 
-// unknownNames caches the result of [Dialect.Unknown] for the built-in files, as a map from cacheKey to []string.
-// That result lists the statements and files that the library does not recognize. Computing it reads every file, and
-// every router asks for it at startup.
-var unknownNames sync.Map
-
-// cacheKey identifies an entry of the caches. name is the file's name. It is empty in unknownNames, whose entries
-// cover all files of sql.
+// cacheKey identifies an entry of the caches. name is the file's name.
 //
 // stepwise is that of [traits]. A custom dialect can use MySQL's files without being stepwise, and parse then
 // returns different SQL for the same file.

@@ -17,7 +17,7 @@ type Dialect struct {
 	// SQL holds the statement files. Each statement follows a line "-- name: NAME" and uses the
 	// default table names; see [Names].
 	//
-	// For the required and optional files, see dialect/README.md#effects-of-missing-sql.
+	// It must have all statements of one built-in dialect; see [Dialect.Load].
 	SQL fs.FS
 	// Migrations holds the numbered migrations in goose's format.
 	Migrations fs.FS
@@ -39,12 +39,11 @@ type traits struct {
 	Stepwise bool
 }
 
-// SchemaVersion is the minimum schema version that this release of the library requires.
+// SchemaVersion is the schema version that this release of the library requires. It refuses any other.
 //
-// The schema version is stored in the database and is not the number of the latest migration.
-// Raising it stops the oldest releases from starting, because they accept only version 1. A
-// migration therefore raises it only if the change would break earlier releases anyway.
-const SchemaVersion = 1
+// The schema version is stored in the database and is not the number of the latest migration. Only an incompatible
+// migration raises it, so two releases with the same version can share the tables during a rolling deployment.
+const SchemaVersion = 2
 
 // WithNames returns a copy of the dialect that uses the given table names. Empty fields use their
 // defaults. [Dialect.Validate] reports invalid names.

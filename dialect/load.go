@@ -1,117 +1,131 @@
 package dialect
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"slices"
 	"strings"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"sync"
 )
 
-// This file compares a dialect's SQL files with knownFiles, the list of the statements that the library uses. A
-// custom queue is a file that is not in that list, but has the statements of stored.sql. A part is a fragment of SQL
-// that statements share.
+// This file checks that a custom dialect is complete. The databases need different statements for some steps, and the
+// stores choose among those by name. A dialect must therefore have every statement of one built-in dialect, normally
+// the one that it was copied from.
 
-// Load is like [Dialect.Queries], but returns an error that lists any required statements missing
-// from the file. If an optional file does not exist, Load returns empty Queries and no error.
+// Load is like [Dialect.Queries], but fails unless the dialect is complete: it must have all statements of one of the
+// built-in dialects. The error names the missing ones.
 func (d Dialect) Load(file string) (Queries, error) {
-	expected, ok := knownFiles[file]
-	if !ok {
-		expected = knownFiles["stored.sql"] // an unknown file is treated as a custom queue
-	}
-
 	queries, err := d.Queries(file)
-	if expected.fileOptional && errors.Is(err, fs.ErrNotExist) {
-		return Queries{}, nil
-	}
 	if err != nil {
 		return nil, err
 	}
 
-	// The statements of purge.sql replace older ones in other files. If the dialect has customized an older statement,
-	// remove its replacement, so that the stores keep running the custom SQL.
-	if file == purgeFile {
-		d.dropReplacementsOfCustomPurges(queries)
-	}
-
-	// A required statement may be absent if purge.sql has its replacement.
-	available := func(name string) bool { return queries[name] != "" || d.hasReplacement(file, name) }
-
-	var missing []string
-
-	// required is a list of names, separated by spaces. An entry such as "a|b" is satisfied by either statement.
-	for _, names := range strings.Fields(expected.required) {
-		alternatives := strings.Split(names, "|")
-		if !slices.ContainsFunc(alternatives, available) {
-			missing = append(missing, strings.ReplaceAll(names, "|", " or "))
-		}
-	}
-
-	if len(missing) > 0 {
-		return nil, fmt.Errorf("dialect %s: %s: statements missing: %s", d.Name, file, strings.Join(missing, ", "))
+	if err := d.checkComplete(); err != nil {
+		return nil, err
 	}
 
 	return queries, nil
 }
 
-// Unknown returns the names of the dialect's statements ("file: name") and files that the library
-// does not recognize. Such names are usually misspelled or belong to a later release. A file with
-// all required statements of stored.sql counts as a custom queue and is not reported.
+// Unknown returns the dialect's statements that no built-in dialect has, each as "file: name". Such names are usually
+// misspelled or belong to another release.
 func (d Dialect) Unknown() (unknown []string) {
-	// Only the built-in files are cached, because the files of a custom dialect can change between calls.
-	if !slices.Contains(embeddedSQL, d.SQL) {
-		return d.findUnknown()
-	}
-
-	key := cacheKey{sql: d.SQL, stepwise: backend.Of(d).Stepwise}
-	cached, ok := unknownNames.Load(key)
-	if !ok {
-		cached, _ = unknownNames.LoadOrStore(key, d.findUnknown())
-	}
-
-	// The caller gets a copy, so that it cannot modify the cache.
-	return slices.Clone(cached.([]string))
-}
-
-// findUnknown implements [Dialect.Unknown] without the cache.
-func (d Dialect) findUnknown() (unknown []string) {
-	// Dialect.Validate reports a dialect without files.
-	if d.SQL == nil {
+	if slices.Contains(embeddedSQL, d.SQL) {
 		return nil
 	}
 
-	// Errors are ignored here and below, because Load reports an unreadable file when a store needs it.
-	files, _ := fs.Glob(d.SQL, "*.sql")
-	for _, file := range files {
-		queries, err := d.readFile(file, map[string]string{}) // only statement names matter, so parts are discarded
-		if err != nil {
-			continue
-		}
-		if len(queries) == 0 { // a file without statements, such as one that has only parts
-			continue
+	// Load reports an unreadable file.
+	statements, _ := d.statementNames()
+	for _, builtIn := range builtInStatements() {
+		statements = without(statements, builtIn.statements)
+	}
+
+	return statements
+}
+
+// checkComplete returns an error that names what the dialect lacks of the most similar built-in dialect.
+func (d Dialect) checkComplete() error {
+	if slices.Contains(embeddedSQL, d.SQL) {
+		return nil
+	}
+
+	statements, err := d.statementNames()
+	if err != nil {
+		return err
+	}
+
+	var nearest string
+	var missing []string
+	for _, builtIn := range builtInStatements() {
+		lacking := without(builtIn.statements, statements)
+		if len(lacking) == 0 {
+			return nil
 		}
 
-		expected, ok := knownFiles[file]
-		if !ok {
-			if _, err := d.Load(file); err != nil { // a file that loads is a custom queue
-				unknown = append(unknown, file)
-			}
-			continue
-		}
-
-		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
-		for _, name := range slices.Sorted(maps.Keys(queries)) {
-			// Any known statement may have a variant with this suffix, which knownFiles does not list. The stores
-			// prefer the variant once the optional indexes on inbox_stored and outbox_messages (migration 5) exist.
-			base := strings.TrimSuffix(name, "_indexed")
-			if !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
-				unknown = append(unknown, file+": "+name)
-			}
+		if missing == nil || len(lacking) < len(missing) {
+			nearest = builtIn.name
+			missing = lacking
 		}
 	}
 
-	return unknown
+	const maxListed = 20
+	list := strings.Join(missing[:min(len(missing), maxListed)], ", ")
+	if len(missing) > maxListed {
+		list += fmt.Sprintf(" and %d more", len(missing)-maxListed)
+	}
+
+	return fmt.Errorf("dialect %s is incomplete; port these statements of the built-in dialect %s: %s", d.Name, nearest, list)
+}
+
+// dialectStatements is the result of [Dialect.statementNames] for a built-in dialect.
+type dialectStatements struct {
+	name       string
+	statements []string
+}
+
+var builtInStatements = sync.OnceValue(func() (all []dialectStatements) {
+	for _, d := range []Dialect{Postgres, SQLite, MySQL} {
+		statements, err := d.statementNames()
+		if err != nil {
+			panic(err) // unreachable: the files are embedded, and a test loads each of them
+		}
+		all = append(all, dialectStatements{name: d.Name, statements: statements})
+	}
+	return all
+})
+
+// statementNames returns the sorted statements of all files, each as "file: name".
+func (d Dialect) statementNames() (names []string, err error) {
+	if d.SQL == nil {
+		return nil, d.Validate()
+	}
+
+	files, err := fs.Glob(d.SQL, "*.sql")
+	if err != nil {
+		return nil, fmt.Errorf("dialect %s: %w", d.Name, err)
+	}
+
+	for _, file := range files {
+		queries, err := d.readFile(file, map[string]string{})
+		if err != nil {
+			return nil, err
+		}
+
+		for name := range queries {
+			names = append(names, file+": "+name)
+		}
+	}
+
+	slices.Sort(names)
+	return names, nil
+}
+
+// without returns the names that are not in the sorted list others.
+func without(names, others []string) (rest []string) {
+	for _, name := range names {
+		if _, found := slices.BinarySearch(others, name); !found {
+			rest = append(rest, name)
+		}
+	}
+	return rest
 }

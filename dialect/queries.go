@@ -16,7 +16,7 @@ import (
 type Queries map[string]string
 
 // Queries returns the named statements of a file in [Dialect.SQL]. Use [Dialect.Load] to also check
-// that no required statement is missing.
+// that the dialect is complete.
 //
 // Statements can share SQL fragments, called parts. A part follows a line "-- part: NAME", in the
 // same file, in parts.sql or in planner.sql. A statement includes it with {NAME}. The form

@@ -101,11 +101,11 @@ func isTableNameSuffix(s string) bool {
 	return len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
 }
 
-// auxiliarySuffixes lists the suffixes that form the name of an auxiliary table when appended to a table
-// name. Such names are qualified with the schema, unlike index and constraint names.
+// auxiliarySuffixes lists the suffixes that form the name of an auxiliary table or function when appended to a table
+// name. Such names are qualified with the schema, unlike index and constraint names. Some exist only in migrations.
 var auxiliarySuffixes = []string{
 	"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules", "_recurring", "_routers", "_unclassified",
-	"_reports", "_errors", "_expiries", "_overruns", "_pause_ends", "_throttles", "_rates",
+	"_reports", "_errors", "_expiries", "_overruns", "_pause_ends", "_throttles", "_rates", "_valid",
 }
 
 // Rewrite replaces the default table names in sql with the configured names, in double quotes.

@@ -248,7 +248,7 @@ func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string,
 func leaseList(leases []outboxstore.Lease) string {
 	type wireLease struct {
 		Seq     int64  `json:"seq"`
-		Receipt string `json:"receipt"`
+		Receipt string `json:"lease_token"`
 	}
 
 	list := make([]wireLease, len(leases))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -68,7 +68,7 @@ func (o *memoryOperator) cancelOrReschedule(
 		return result, err
 	}
 
-	err = o.work.Do(optional.JoinOrDetach(ctx, o.work), func(ctx context.Context) error {
+	err = o.work.Do(sqlrun.JoinOrDetach(ctx, o.work), func(ctx context.Context) error {
 		change, err := o.addPendingChange(ctx, r)
 		if err != nil {
 			return err

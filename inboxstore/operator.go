@@ -6,6 +6,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // sqlOperator runs the operator's commands. Each operator_*.go file holds one group of commands.
@@ -79,7 +80,7 @@ func newSQLOperator(
 		retention:   retention,
 		facts:       facts,
 		pauses:      paused,
-		states:      msgstate.NewReader(work, optional.Inbox),
+		states:      msgstate.NewReader(work, storage.Inbox),
 		routers:     activity.NewHeartbeatTable(work),
 		eraseSQL:    optional.New(work, "inbox_erase.sql"),
 		forgetSQL:   optional.New(work, "inbox_forget.sql"),

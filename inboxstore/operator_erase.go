@@ -137,7 +137,7 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	// detached lacks the caller's transaction, unless a second transaction would have to wait for the caller's, as on
 	// SQLite.
 	work := r.operator.db.Work()
-	detached := optional.DetachIfPossible(ctx, work)
+	detached := sqlrun.DetachIfPossible(ctx, work)
 	if err := r.eraseOthers(detached); err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	// The caller's own transaction may hold the locks that the separate transactions have waited for. The blocked
 	// messages therefore get a second attempt in that transaction. r.lockedCount restarts at zero, because
 	// countResult counts each message that is still locked once more.
-	callerHasOtherTx := optional.InTransaction(ctx, work) && !optional.InTransaction(detached, work)
+	callerHasOtherTx := sqlrun.InTransaction(ctx, work) && !sqlrun.InTransaction(detached, work)
 	if callerHasOtherTx {
 		r.lockedCount = 0
 		for _, m := range r.stayedLocked {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -47,7 +47,7 @@ func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) e
 	// The caller's messages need special treatment only if a transaction of this store's unit of work finishes
 	// them. A handler in leased mode runs outside a transaction, so it names its unit of work in c.Work. For any
 	// other caller, c.Work is nil, and the open transaction in ctx shows the unit of work.
-	usesWork := c.Work == work || (c.Mode != delivery.InLease && optional.InTransaction(ctx, work))
+	usesWork := c.Work == work || (c.Mode != delivery.InLease && sqlrun.InTransaction(ctx, work))
 	if !usesWork {
 		return c
 	}
@@ -96,7 +96,7 @@ func (c eraseCaller) yieldsTo(m messageRef) bool {
 
 // eraseOrYield erases a message m for which yieldsTo is true, and adds it to the erasure's counts. It returns
 // errYield if another transaction keeps m locked. ctx is the context for separate transactions; see
-// [optional.DetachIfPossible].
+// [sqlrun.DetachIfPossible].
 func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	// minWait is the shortest lock timeout. Statements take whole milliseconds, and zero would mean no limit.
 	const minWait = time.Millisecond
@@ -148,7 +148,7 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 		// Defer fails if the handler has already returned, so the message is erased now, like any other.
 		// DetachIfPossible removes any transaction from ctx, unless a second transaction would have to wait for it.
 		if !deferred {
-			return r.countResult(r.eraseMessage(optional.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
+			return r.countResult(r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
 		}
 	}
 
@@ -157,6 +157,6 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	// asIfFinished corrects.
 	dry := e
 	dry.DryRun = true
-	plan, err := r.eraseMessage(optional.DetachIfPossible(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
+	plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
 	return r.countResult(plan.asIfFinished(), err)
 }

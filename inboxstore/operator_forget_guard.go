@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -48,7 +48,7 @@ func validateForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, c
 	switch {
 	case rowformat.IsDeadHookConsumer(consumer):
 		return wrapForget(consumer, errors.New("the records of dead hooks cannot be forgotten; use the name from the handler's plan in the log"))
-	case optional.InTransaction(ctx, work):
+	case sqlrun.InTransaction(ctx, work):
 		return wrapForget(consumer, errors.New("the context carries a transaction, but each chunk needs its own; call ForgetProcessed outside handlers and UnitOfWork.Do"))
 	}
 

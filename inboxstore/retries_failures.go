@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -43,7 +44,7 @@ func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFai
 		db:                 db,
 		dedup:              dedup,
 		facts:              facts,
-		history:            activity.NewHistory(db.Work(), optional.Inbox),
+		history:            activity.NewHistory(db.Work(), storage.Inbox),
 		clearBacklogKeySQL: db.FirstAvailable("leave_backlog"),
 	}
 
@@ -250,7 +251,7 @@ func (c *components) failureCount(ctx context.Context, key inbox.Key) (int, erro
 // count returns the number of failed deliveries of a message. It reads in the transaction of
 // ctx if there is one, because a handler may hold the pool's only connection.
 func (s *sqlFailures) count(ctx context.Context, key inbox.Key) (n int, err error) {
-	if optional.InTransaction(ctx, s.db.Work()) {
+	if sqlrun.InTransaction(ctx, s.db.Work()) {
 		return s.readCount(ctx, key)
 	}
 	err = s.db.InReadTx(ctx, func(ctx context.Context) (err error) {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
@@ -38,7 +37,7 @@ func (c *components) hasFailed(ctx context.Context, key inbox.Key, skipCount boo
 // hasFailed reads in the transaction of ctx if there is one, because a handler may hold the pool's only connection. It
 // locks nothing.
 func (s *sqlRetries) hasFailed(ctx context.Context, key inbox.Key, skipCount bool) (failed bool, err error) {
-	if optional.InTransaction(ctx, s.db.Work()) {
+	if sqlrun.InTransaction(ctx, s.db.Work()) {
 		return s.readHasFailed(ctx, key, skipCount)
 	}
 

@@ -270,7 +270,7 @@ func TestD1_ConstraintsTieStateToColumns(t *testing.T) {
 			`('c', 'm', 'l', 'r', NULL)`,
 		},
 		`inbox_stored (consumer, topic, message_id, payload, metadata,
-			state, lease_owner, receipt, lease_until, last_error, finished_at)`: {
+			state, lease_owner, lease_token, lease_until, last_error, finished_at)`: {
 			`('c', 't', 'm', 'p', '{}', 'x', NULL, NULL, NULL, NULL, NULL)`,
 			`('c', 't', 'm', 'p', '{}', 'accepted', NULL, 'r', NULL, NULL, NULL)`,
 			`('c', 't', 'm', 'p', '{}', 'accepted', NULL, NULL, NULL, NULL, 1)`,

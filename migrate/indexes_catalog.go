@@ -102,7 +102,7 @@ func queryCatalog(
 	ctx context.Context, db querier, d dialect.Dialect, statement, indexes string,
 	each func(scan func(...any) error) error,
 ) error {
-	queries, err := d.Queries("database.sql")
+	queries, err := d.Queries("indexes.sql")
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -438,7 +438,7 @@ func TestD4_DialectThatPredatesMigration5(t *testing.T) {
 
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	d := dialect.Postgres
-	d.SQL = fstest.MapFS{"database.sql": {Data: []byte("-- name: drop_indexes\nSELECT 'DROP INDEX inbox_messages_handled';")}}
+	d.SQL = fstest.MapFS{"indexes.sql": {Data: []byte("-- name: drop_indexes\nSELECT 'DROP INDEX inbox_messages_handled';")}}
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
 

@@ -71,15 +71,16 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 		// On MySQL, goose takes the migration lock itself; see [mysqlProvider].
 		return withPostgresLock(ctx, db, d, func() error {
-			// A role that may not create the optional tables is not an error, because services run without them.
-			if _, err := p.Up(ctx); err != nil && !isDeniedOptionalMigration(err) {
+			const lastOfVersionOne = 10
+			if _, err := p.UpTo(ctx, lastOfVersionOne); err != nil {
 				return err
 			}
 
-			// goose has recorded the index migrations without running them. Build the indexes of small and idle tables
-			// now. A failure is ignored, because services run without the indexes, and BuildIndexes builds them later.
+			// goose has recorded the index migrations without running them.
 			_ = buildIndexesOfSmallTables(ctx, db, d)
-			return nil
+
+			_, err := p.Up(ctx)
+			return err
 		})
 	}
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -42,7 +42,7 @@ var errRowLocked = errors.New("timed out waiting for another transaction that is
 // changing the same row. The change takes effect when the transaction of ctx commits. Without one, amendRow runs its
 // own transaction.
 func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
-	err = m.work.Do(optional.JoinOrDetach(ctx, m.work), func(ctx context.Context) error {
+	err = m.work.Do(sqlrun.JoinOrDetach(ctx, m.work), func(ctx context.Context) error {
 		return m.retryWhileLocked(ctx, func() (lock *memoryLock, err error) {
 			result, lock, err = m.tryAmend(ctx, &a)
 			return lock, err

@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // sqlOperator runs the operator's commands, which inspect messages or change them without a lease.
@@ -62,8 +63,8 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 		return o
 	}
 
-	o.states = msgstate.NewReader(db.Work(), optional.Outbox)
-	o.pauses = pauses.NewTable(db.Work(), optional.Outbox)
+	o.states = msgstate.NewReader(db.Work(), storage.Outbox)
+	o.pauses = pauses.NewTable(db.Work(), storage.Outbox)
 
 	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
 	o.mustLockForErase = o.erasures.Has("lock")

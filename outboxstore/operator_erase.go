@@ -75,7 +75,7 @@ func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseRe
 	x := &eraser{operator: o, Erasure: e, callerCtx: ctx}
 
 	// Use short, separate transactions, unless they would wait for the caller's, as on SQLite.
-	err := x.run(optional.DetachIfPossible(ctx, o.db.Work()))
+	err := x.run(sqlrun.DetachIfPossible(ctx, o.db.Work()))
 
 	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if x.result.Canceled > 0 && !e.DryRun {
@@ -311,7 +311,7 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 		// lock until Erase has returned, so the separate transaction above times out. Only the caller's transaction can
 		// erase such a row, so repeat the write there.
 		work := x.operator.db.Work()
-		if work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.callerCtx, work) {
+		if work.Class(err) == dialect.LockTimeout && sqlrun.InTransaction(x.callerCtx, work) {
 			err = x.operator.erasures.Do(x.callerCtx, write)
 
 			// Report no rows as moved. The caller's changes are uncommitted, so a lookup outside its transaction would

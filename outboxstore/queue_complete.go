@@ -130,7 +130,7 @@ func (q *sqlQueue) complete(ctx context.Context, leases []Lease, keep bool) (int
 // wireClaim is the JSON form of rows that share a lease token. Every message is completed, and
 // the database parses this form twice as fast as one JSON object per row.
 type wireClaim struct {
-	Receipt string  `json:"receipt"`
+	Receipt string  `json:"lease_token"`
 	Seqs    []int64 `json:"seqs"`
 }
 

@@ -43,7 +43,7 @@ type releaseOptions = backend.Handle[storage.ReleaseOptions]
 // wireLease is the JSON form of a lease and of the change to its row.
 type wireLease struct {
 	Seq     int64  `json:"seq"`
-	Receipt string `json:"receipt"`
+	Receipt string `json:"lease_token"`
 	Delay   int64  `json:"delay,omitempty"` // in microseconds
 	Error   string `json:"error,omitempty"`
 	Allowed int    `json:"allowed,omitempty"` // see [storage.Rejection.Allowed]

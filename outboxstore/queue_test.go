@@ -29,7 +29,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 
 	// With row locks, the renewal in stored.sql skips rows that a handler has locked.
 	// Compare only its assignment and conditions.
-	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
+	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(lease_token = g\.lease_token)|(state = 'leased')`)
 
 	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
 	mainQueue := regexp.MustCompile(`(?s)SELECT k\.ordering_key FROM \(SELECT \$11.*?LATERAL \((.*?)\) AS k` +

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -103,7 +104,7 @@ func newOptionalTables(work *uow.UnitOfWork) optionalTables {
 	return optionalTables{
 		marks:              optional.New(work, "outbox_cancel.sql"),
 		unclassifiedCounts: optional.New(work, "outbox_unclassified.sql"),
-		history:            activity.NewHistory(work, optional.Outbox),
+		history:            activity.NewHistory(work, storage.Outbox),
 		publishErrors:      activity.NewPublishErrors(work),
 	}
 }

@@ -344,7 +344,7 @@ func TestB7_CQRSIgnoresTheReplayOfAnExpiredLease(t *testing.T) {
 	_, err := s.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "refunds", Envelope: envelope})
 	require.NoError(t, err)
 
-	const expireLease = "UPDATE inbox_stored SET state = 'leased', lease_owner = 'crashed', receipt = 'token', lease_until = 1"
+	const expireLease = "UPDATE inbox_stored SET state = 'leased', lease_owner = 'crashed', lease_token = 'token', lease_until = 1"
 	_, err = s.db.ExecContext(t.Context(), expireLease)
 	require.NoError(t, err)
 	_, err = s.inbox.GiveUp(t.Context(), s.await("a", "running").Seq)

@@ -36,7 +36,7 @@ func outboxInEveryState(t *testing.T) environment {
 	e.exec(t, `UPDATE outbox_messages SET due_at = due_at + 3600000000 WHERE seq IN (2, 4, 8);
 		UPDATE outbox_messages SET attempt = 1 WHERE seq > 2;
 		UPDATE outbox_messages SET rejections = 1, last_error = 'no route' WHERE seq IN (4, 5, 7);
-		UPDATE outbox_messages SET state = 'leased', lease_owner = 'f', receipt = 'r', lease_until = due_at + 60000000 WHERE seq IN (3, 7);
+		UPDATE outbox_messages SET state = 'leased', lease_owner = 'f', lease_token = 'r', lease_until = due_at + 60000000 WHERE seq IN (3, 7);
 		UPDATE outbox_messages SET state = 'dead', finished_at = due_at WHERE seq = 5;
 		UPDATE outbox_messages SET state = 'forwarded', finished_at = due_at WHERE seq = 6`)
 
@@ -69,7 +69,7 @@ func inboxInEveryState(t *testing.T) environment {
 
 	e.deadInbox(t, "billing", 1)
 	e.exec(t, `UPDATE inbox_stored SET due_at = due_at + 3600000000 WHERE seq = 2;
-		UPDATE inbox_stored SET state = 'leased', lease_owner = 's', receipt = 'r', lease_until = due_at + 60000000 WHERE seq = 3;
+		UPDATE inbox_stored SET state = 'leased', lease_owner = 's', lease_token = 'r', lease_until = due_at + 60000000 WHERE seq = 3;
 		UPDATE inbox_stored SET state = 'processed', finished_at = due_at WHERE seq = 4`)
 
 	return e

@@ -23,7 +23,7 @@ ON a.box = $1 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 DELETE a FROM {gone}
 
 -- name: lock_leased
-SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE SKIP LOCKED;
+SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE SKIP LOCKED;
 
 -- name: record
 {insert} VALUES ('inbox', $1, $2, {now}, $3, $4, $5);

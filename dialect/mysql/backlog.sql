@@ -5,17 +5,11 @@
 -- first $1 rows of a queue. It omits the queues for which that would be necessary.
 
 -- The earliest due time relies on the index order, because ORDER BY would sort all matching rows.
--- name: count_queues_indexed
+-- name: count_queues
 SELECT k.n, {queue_counts (SELECT o.due_at FROM {unclaimed_rows inbox_stored_time} {in_index_order o} LIMIT 1)},
        IF({is_retry_queue k.consumer}, 0, (SELECT COUNT(*) FROM {failed_rows} AND o.rejections > 0))
 FROM {listed_queues}
 WHERE IF({is_retry_queue k.consumer}, true, (SELECT 1 FROM {failed_rows} LIMIT $1, 1) IS NULL);
-
--- name: count_queues
-SELECT k.n, {queue_counts (SELECT MIN(o.due_at) FROM {rows_in accepted})},
-       IF({is_retry_queue k.consumer}, 0, (SELECT COUNT(*) FROM {rows_in accepted} AND o.rejections > 0))
-FROM {listed_queues}
-WHERE (SELECT 1 FROM {rows_in accepted} LIMIT $1, 1) IS NULL;
 
 -- part: listed_queues
 JSON_TABLE($2, '$[*]' COLUMNS (n FOR ORDINALITY, consumer VARBINARY(560) PATH '$')) AS k
@@ -43,8 +37,5 @@ inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer = k.consumer A
 {unclaimed_rows inbox_stored_failed} AND o.last_error >= a.nothing
 
 -- No index has only the rows with an ordering key by due time, so this may read a row without a key.
--- name: first_keyed_indexed
-SELECT due_at <= {now} FROM inbox_stored FORCE INDEX (inbox_stored_time) WHERE consumer = $1 AND state = 'accepted' ORDER BY due_at LIMIT 1;
-
 -- name: first_keyed
-SELECT true FROM inbox_stored FORCE INDEX (inbox_stored_due) WHERE consumer = $1 AND state = 'accepted' AND ordering_key >= '' LIMIT 1;
+SELECT due_at <= {now} FROM inbox_stored FORCE INDEX (inbox_stored_time) WHERE consumer = $1 AND state = 'accepted' ORDER BY due_at LIMIT 1;

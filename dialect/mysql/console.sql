@@ -46,9 +46,6 @@ LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
 NULLIF(LEAST(COALESCE({1}, {now} + 1), COALESCE(keyed.since, {now} + 1), {now} + 1), {now} + 1)
 
 -- name: inbox_overview
-{inbox_overview (SELECT o.due_at FROM {free 'accepted'} {in_index_order o} LIMIT 1)};
-
--- name: inbox_overview_indexed
 {inbox_overview (SELECT o.due_at FROM {by_time 'accepted'} LIMIT 1)};
 
 -- The body of inbox_overview. {1} is the earliest due time in the queue k.
@@ -71,9 +68,6 @@ LEFT JOIN (
 (SELECT state, seq, due_at FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE ordering_key >= '' AND state = {1})
 
 -- name: outbox_overview
-{outbox_overview free.since};
-
--- name: outbox_overview_indexed
 {outbox_overview (SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' ORDER BY due_at LIMIT 1)};
 
 -- The body of outbox_overview. {1} is the earliest due time.
@@ -169,19 +163,9 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT
 -- Lists unfinished stored messages, earliest due time first. See postgres/console.sql for the
 -- arguments and columns. To limit each queue to $8 rows without an ordering key, it looks up the
 -- row at offset $8 and selects the rows that sort before it.
--- name: inbox_open
-{whole} WITH found AS (
-    SELECT o.seq, o.due_at
-    FROM (SELECT k.*, (SELECT o.seq FROM {free $1} AND {wanted} {in_index_order o} LIMIT $8, 1) AS stop FROM {wanted_queues}) AS k
-    LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
-    STRAIGHT_JOIN {free $1} AND {wanted} AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
-    UNION ALL
-    SELECT o.seq, o.due_at FROM (SELECT k.*, (SELECT o.seq FROM {keyed $1} LIMIT 10000, 1) AS stop FROM {wanted_queues}) AS k {first_keyed $1} AND {wanted}
-)
-{inbox_page};
-
+--
 -- It treats rows with and without an ordering key alike.
--- name: inbox_open_indexed
+-- name: inbox_open
 {whole} WITH found AS (
     SELECT o.seq, o.due_at
     FROM (SELECT k.*, (SELECT o.seq FROM {by_time $1} AND {wanted} LIMIT $8, 1) AS stop FROM {wanted_queues}) AS k
@@ -206,15 +190,6 @@ ORDER BY g.at, g.seq;
          AND o.due_at > IF($5, {now}, -9223372036854775807) AND o.due_at <= IF($5 OR $1 = 'leased', 9223372036854775807, {now})
 
 -- name: outbox_open
-WITH found AS (
-    (SELECT o.seq, o.due_at FROM outbox_messages AS o FORCE INDEX (outbox_messages_due)
-     WHERE o.state = $1 AND o.ordering_key IS NULL AND {wanted_of_outbox} ORDER BY o.due_at, o.seq LIMIT $8)
-    UNION ALL
-    (SELECT o.seq, o.due_at FROM {keyed_of_outbox $1 ORDER BY ordering_key, due_at, seq LIMIT 10000} AS o WHERE {wanted_of_outbox})
-)
-{outbox_page};
-
--- name: outbox_open_indexed
 WITH found AS (
     SELECT o.seq, o.due_at FROM outbox_messages AS o FORCE INDEX (outbox_messages_time)
     WHERE o.state = $1 AND {wanted_of_outbox} ORDER BY o.due_at, o.seq LIMIT $8

@@ -160,13 +160,9 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
 --   $5  sequence number after which the page starts
 --   $6  maximum number of rows to return
 --   $7  whether to return payloads
--- name: list_dead
-SELECT {dead_columns}
-FROM inbox_stored AS o WHERE o.state = 'dead' AND o.seq > $5 AND (LENGTH($1) = 0 OR o.consumer = $1) AND {dead_fits}
-ORDER BY o.seq LIMIT $6;
-
+--
 -- It merges one page of each consumer. k.stop is the first row after that page, or NULL.
--- name: list_dead_indexed
+-- name: list_dead
 {whole} {select_deep} {dead_columns}
 FROM (SELECT o.seq
       FROM (SELECT DISTINCT k.*, (SELECT o.seq FROM {after_cursor} AND {dead_fits} LIMIT $6, 1) AS stop

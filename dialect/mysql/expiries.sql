@@ -14,12 +14,12 @@ SELECT k.seq, k.leases FROM {given};
 -- lease token is still current are affected. As after a nack, the row's failure count grows, but no
 -- attempt is counted. A message that has only waited gets neither an error nor a failure.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
 -- name: back_off
 UPDATE {leases} {row inbox_stored}
 SET o.state = 'accepted', {unleased}, o.last_error = CASE WHEN NOT {only_waited o} THEN g.error END,
     o.due_at = {now} + g.delay, o.rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END
-WHERE o.receipt = g.receipt;
+WHERE o.lease_token = g.lease_token;
 
 -- Replaces failing_errors in failures.sql, which saves the console a round trip. It also returns the
 -- unfinished messages that have a count, among the newest $5 counts. The rows are unordered, and a

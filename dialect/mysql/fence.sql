@@ -1,11 +1,11 @@
 -- Statements that mark a message of the durable inbox (stored by Accept, then leased by a
--- subscriber) as processed or dead, for MySQL and MariaDB. The lease token (the receipt column)
+-- subscriber) as processed or dead, for MySQL and MariaDB. The lease token
 -- acts as a fencing token: a process that has lost its lease cannot change the message.
 
 -- Marks accepted messages as processed, if their lease tokens are still current. It updates both
 -- inbox_stored and inbox_messages. Returns the sequence numbers of the marked messages.
 --
--- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token}.
 --
 -- This is the first statement of the handler's transaction, so a process whose lease has been taken
 -- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
@@ -15,10 +15,10 @@
 UPDATE {leases} {row inbox_stored}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
 SET m.state = 'p', m.recorded_at = {now}
-WHERE o.receipt = g.receipt AND o.state = 'leased' AND m.state = 'a';
+WHERE o.lease_token = g.lease_token AND o.state = 'leased' AND m.state = 'a';
 UPDATE {leases} {row inbox_stored}
 SET o.state = 'processed', o.finished_at = {now}, o.lane = NULL, {unleased}
-WHERE o.receipt = g.receipt AND o.state = 'leased';
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
 -- token is no longer current. It also deletes the message's inbox row, so that a replay or a new
@@ -27,24 +27,24 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
 -- name: fence_bury
-SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
+SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 DELETE m, k FROM inbox_stored AS o STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
 {with_key}
-WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased' AND m.state = 'a';
+WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased' AND m.state = 'a';
 DELETE d FROM inbox_stored AS o FORCE INDEX (PRIMARY)
 STRAIGHT_JOIN inbox_stored AS d FORCE INDEX (inbox_stored_id) ON d.consumer = o.consumer AND d.message_id = o.message_id AND d.state = 'dead'
-WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
+WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
 SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
-WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
+WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 
 -- Records that the delivery of a claimed message has started, by removing a suffix from its lease
 -- owner. Returns the sequence number, or no row if the lease token is no longer current.
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 suffix.
 -- name: start
-SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
-UPDATE inbox_stored FORCE INDEX (PRIMARY) SET lease_owner = REPLACE(lease_owner, $3, '') WHERE seq = $1 AND receipt = $2 AND state = 'leased';
+SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
+UPDATE inbox_stored FORCE INDEX (PRIMARY) SET lease_owner = REPLACE(lease_owner, $3, '') WHERE seq = $1 AND lease_token = $2 AND state = 'leased';
 
 -- The table that this file's statements work on. Shared SQL fragments in parts.sql refer to it as
 -- {table}.

@@ -83,14 +83,6 @@ ORDER BY 1;
 -- Without the indexes of migration 5, the search is limited to the $3 most recent dead messages and
 -- $3 unclaimed and $3 running rows of the retry queues.
 -- name: find_former_holder
-{whole} {select_deep} o.consumer, o.message_id
-FROM ((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $3)
-      UNION ALL {failed 'accepted'} UNION ALL {failed 'leased'}) AS g
-{row inbox_stored}
-WHERE o.tenant_id = $1 AND o.idempotency_key = $2
-ORDER BY o.seq LIMIT 100;
-
--- name: find_former_holder_indexed
 SELECT o.consumer, o.message_id FROM inbox_stored AS o FORCE INDEX (inbox_stored_failed_key)
 WHERE o.idempotency_key = $2 AND o.state IN ('accepted', 'leased', 'dead') AND o.tenant_id = $1
   AND (o.state = 'dead' OR RIGHT(o.consumer, LENGTH($4)) = $4)

@@ -121,7 +121,7 @@ SELECT LOWER(REPLACE(/*!80000 @@transaction_isolation *//*M! @@tx_isolation */, 
 -- name: probe
 SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until, m.owner,
        s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,
-       s.content_type, s.source, s.occurred_at, s.due_at, s.state, s.attempt, s.rejections, s.lease_owner, s.receipt,
+       s.content_type, s.source, s.occurred_at, s.due_at, s.state, s.attempt, s.rejections, s.lease_owner, s.lease_token,
        s.lease_until, s.last_error, s.finished_at, s.lane,
        f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at, n.id
 FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f, inbox_stored_numbers AS n WHERE false;

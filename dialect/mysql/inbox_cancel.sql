@@ -49,7 +49,7 @@ STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = $2 AND f
 WHERE o.seq = $1;
 UPDATE inbox_stored
 SET consumer = $2, state = 'processed', finished_at = $3, rejections = 0, lane = NULL,
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = $1;
 
 -- Arguments: $1 sequence number, $2 time of the cancellation.

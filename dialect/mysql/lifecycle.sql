@@ -20,7 +20,7 @@ SELECT seq, state FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer
 --
 -- Arguments: $1 consumer, $2 message ID, $3 sequence number, $4 lease token.
 -- name: retry_leased
-SELECT 1 FROM inbox_stored WHERE seq = $3 AND receipt = $4 AND message_id = $2 AND {owner consumer} = $1;
+SELECT 1 FROM inbox_stored WHERE seq = $3 AND lease_token = $4 AND message_id = $2 AND {owner consumer} = $1;
 
 -- Locks and returns a stored message. It returns a row only if $2 is the message's lease token, or
 -- if $2 is empty and the message has no unexpired lease.
@@ -33,7 +33,7 @@ SELECT 1 FROM inbox_stored WHERE seq = $3 AND receipt = $4 AND message_id = $2 A
 --   $2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
-WHERE seq = $1 AND (receipt = $2 OR $2 = '' AND (state <> 'leased' OR lease_until < {now})) FOR UPDATE;
+WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_until < {now})) FOR UPDATE;
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
 -- lock_record, in the same transaction.
@@ -80,16 +80,9 @@ SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = $1 AND messa
 --   $1  consumer
 --   $2  maximum number of rows to examine, applied separately to rows with and without an ordering
 --       key
--- name: count_retrying
-SELECT COUNT(*) FROM (
-    (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due)
-     WHERE consumer = $1 AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at DESC LIMIT $2)
-    UNION ALL
-    (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due) WHERE consumer = $1 AND state = 'accepted' AND ordering_key >= '' LIMIT $2)
-) AS o WHERE rejections > 0;
-
+--
 -- It examines only rows that have failed, at most $2 in total.
--- name: count_retrying_indexed
+-- name: count_retrying
 SELECT COUNT(*) FROM (
     SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_failed) WHERE consumer = $1 AND state = 'accepted' AND last_error IS NOT NULL LIMIT $2
 ) AS o WHERE rejections > 0;

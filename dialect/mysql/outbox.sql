@@ -2,7 +2,7 @@
 -- default table names with the configured ones.
 --
 -- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
--- 'forwarded' (published) and 'dead'. The seq column is the sequence number, and the receipt column
+-- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the lease_token column
 -- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
 -- one JSON argument, so the statement text never changes and the driver needs no array support.
 --
@@ -222,15 +222,12 @@ o.lane >= {first_key} AND {selected $1} AND {free o} AND o.seq = {key_head o.lan
 --   $1  topic filter as JSON (see encodeFilter in package outboxstore)
 --   $2  ordering key after which the search starts, or '' to start at the first key
 --   $3  maximum number of keys to return
--- name: claimable_keys
-SELECT o.lane FROM outbox_messages AS o FORCE INDEX (outbox_messages_order)
-WHERE {claimable} ORDER BY o.lane LIMIT $3;
-
+--
 -- It uses the first of three searches that does not reach the limit $3, or else the last:
 --   1. The due rows of all topics. This search skips scheduled rows.
 --   2. The rows of the selected topics that have an ordering key. This search skips other topics.
 --   3. All ordering keys in sorted order, until $3 of them qualify.
--- name: claimable_keys_indexed
+-- name: claimable_keys
 {whole} SELECT JSON_ARRAYAGG(seq), COUNT(*) >= $3 INTO @inbox_due, @inbox_more FROM (
     SELECT seq FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' AND due_at <= {now} LIMIT $3) AS due;
 {with_topics}
@@ -260,14 +257,11 @@ WHERE scan.seq IS NOT NULL
 --   $6   JSON array of distinct ordering keys, each in hexadecimal
 --   $7   a number greater than the length of that array
 --   $11  topic filter as JSON (see encodeFilter in package outboxstore)
--- name: claim_topics
-{given_heads};
-{claim_heads AND {selected $11}};
-
+--
 -- Step 3 reads as many rows as it does without a filter. If it reaches that limit and the selected
 -- rows among them cannot fill two claims, the next step replaces them with the oldest rows of each
 -- selected topic. It reads the additional rows for concurrent claims from only one topic.
--- name: claim_topics_indexed
+-- name: claim_topics
 {given_heads};
 {claim_lanes AND {selected $11}};
 {whole} SELECT JSON_ARRAYAGG(IF(due.selected, due.seq, NULL)), COUNT(*) >= $4 + 2000 AND SUM(due.selected) < LEAST(2 * $4, COUNT(*))
@@ -296,25 +290,25 @@ SELECT {now};
 -- their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--   $1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 --
 -- Grouping the rows by lease token makes the argument faster to parse.
 -- name: complete_claims
-SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
+SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 UPDATE {claims} {row outbox_messages}
 SET o.state = 'forwarded', o.finished_at = {now}, o.lane = NULL, {unleased}
-WHERE o.receipt = g.receipt AND o.state = 'leased';
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Deletes leased rows whose messages have been published. The library runs it instead of
 -- complete_claims if it is configured not to keep published rows. Only rows whose lease token is
 -- still current are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--   $1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
-SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
+SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 DELETE o, a, b FROM {claims} {row outbox_messages} {with_ids}
-WHERE o.receipt = g.receipt AND o.state = 'leased';
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- See claimable in postgres/outbox.sql. It ignores $2.
 -- name: claimable
@@ -329,7 +323,7 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, unused}.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
 -- publisher and its claim must not count, and absent otherwise.
 -- name: release
@@ -339,11 +333,11 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $1  JSON array of {seq, lease_token}
 --   $2  lease duration in microseconds
 -- name: renew
 {held};
-UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.receipt = g.receipt AND o.state = 'leased';
+UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Records a failed publish of each given row and increments its rejection count. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned. The first
@@ -353,7 +347,7 @@ UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.rec
 --     sets "held" after a publisher panic.
 --   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, error, held, allowed}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed}.
 --
 -- The new count is computed in a derived table, because an assignment in a multi-table UPDATE may
 -- read a column that the same statement has already changed. The LIMIT stops the optimizer from
@@ -361,13 +355,13 @@ UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.rec
 -- name: reject
 {held};
 UPDATE (SELECT o.seq, g.delay, g.error, g.held, o.rejections + 1 AS rejections, o.rejections + 1 >= g.allowed AS dies
-        FROM {leases} {row outbox_messages} WHERE o.receipt = g.receipt AND o.state = 'leased'
+        FROM {leases} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased'
         LIMIT 1000000) AS g
 {row outbox_messages}
 SET o.rejections = g.rejections, o.last_error = g.error,
     o.state = IF(g.dies, 'dead', IF(g.held, 'leased', 'pending')),
     o.finished_at = IF(g.dies, {now}, NULL), o.lane = IF(g.dies, NULL, o.ordering_key),
-    o.receipt = IF(g.held AND NOT g.dies, o.receipt, NULL),
+    o.lease_token = IF(g.held AND NOT g.dies, o.lease_token, NULL),
     o.lease_owner = IF(g.held AND NOT g.dies, o.lease_owner, NULL),
     o.lease_until = IF(g.held AND NOT g.dies, o.lease_until, NULL),
     o.due_at = IF(g.dies OR g.held, o.due_at, {delayed});
@@ -384,9 +378,6 @@ SET o.rejections = g.rejections, o.last_error = g.error,
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
 -- name: stats
-{stats {earliest}};
-
--- name: stats_indexed
 {stats {earliest_indexed}};
 
 -- Whether the row o matches the filters $2 to $7 of the list statement.
@@ -413,15 +404,9 @@ o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_
 --
 -- Without the indexes of migration 5, each page of dead rows reads all of them, and a page of
 -- published rows passes over the rows in other states.
--- name: list
-{page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_finished)
-         WHERE $1 IN ('pending', 'leased', 'dead') AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
-        UNION ALL
-        (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (PRIMARY)
-         WHERE $1 IN ('', 'forwarded') AND ($1 = '' OR o.state = $1) AND {fits} ORDER BY o.seq LIMIT $8)};
-
+--
 -- The unfinished rows of one ordering key have their own index.
--- name: list_indexed
+-- name: list
 {page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_listed)
          WHERE $1 <> '' AND NOT {of_key} AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
         UNION ALL
@@ -474,6 +459,6 @@ SELECT MAX(version) FROM inbox_schema;
 -- Fails if an outbox table or column is missing. It reads no rows.
 -- name: probe
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
-       o.occurred_at, o.due_at, o.state, o.attempt, o.rejections, o.lease_owner, o.receipt, o.lease_until, o.last_error, o.finished_at, o.lane,
+       o.occurred_at, o.due_at, o.state, o.attempt, o.rejections, o.lease_owner, o.lease_token, o.lease_until, o.last_error, o.finished_at, o.lane,
        i.identity, i.seq, n.id
 FROM outbox_messages AS o, outbox_messages_ids AS i, outbox_messages_numbers AS n WHERE false;

@@ -40,16 +40,16 @@ FOR UPDATE /*!80000 OF {1} */
 -- part: seqs
 JSON_TABLE({1}, '$[*]' COLUMNS (place FOR ORDINALITY, seq BIGINT PATH '$')) AS g
 
--- Expands $1, a JSON array with one object per leased message, into the table g. The receipt column
+-- Expands $1, a JSON array with one object per leased message, into the table g. The lease_token column
 -- is the lease token.
 -- part: leases
-JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', receipt VARBINARY(64) PATH '$.receipt', delay BIGINT PATH '$.delay',
+JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64) PATH '$.lease_token', delay BIGINT PATH '$.delay',
     error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed',
     unused INT PATH '$.unused')) AS g
 
--- Expands $1, a JSON array of {receipt, seqs}, into the table g, with one row per sequence number.
+-- Expands $1, a JSON array of {lease_token, seqs}, into the table g, with one row per sequence number.
 -- part: claims
-JSON_TABLE($1, '$[*]' COLUMNS (receipt VARBINARY(64) PATH '$.receipt', NESTED PATH '$.seqs[*]' COLUMNS (seq BIGINT PATH '$'))) AS g
+JSON_TABLE($1, '$[*]' COLUMNS (lease_token VARBINARY(64) PATH '$.lease_token', NESTED PATH '$.seqs[*]' COLUMNS (seq BIGINT PATH '$'))) AS g
 
 -- Like consumers_in, for a step without {select_deep}. The hint in {1} is FORCE INDEX FOR GROUP BY.
 -- part: each_consumer
@@ -183,7 +183,7 @@ LENGTH({1}.payload) + LENGTH({1}.metadata)
 
 -- The assignments that clear the lease of the row o.
 -- part: unleased
-o.receipt = NULL, o.lease_owner = NULL, o.lease_until = NULL
+o.lease_token = NULL, o.lease_owner = NULL, o.lease_until = NULL
 
 -- The new due time of the row o when its lease is released: g.delay microseconds from now, or its
 -- current due time if that is later or there is no delay.
@@ -250,7 +250,7 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 -- Locks the rows listed in $1 whose lease tokens are still current, and returns their sequence
 -- numbers. It precedes the UPDATE of these rows, because MySQL has no UPDATE … RETURNING.
 -- part: held
-SELECT o.seq FROM {leases} {row {table}} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
+SELECT o.seq FROM {leases} {row {table}} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 
 -- The body of the release statement, which ends the leases in $1 so that the rows can be claimed
 -- again. A row keeps its due time unless its entry in $1 has a delay that ends later.
@@ -258,7 +258,7 @@ SELECT o.seq FROM {leases} {row {table}} WHERE o.receipt = g.receipt AND o.state
 {held};
 UPDATE {leases} {row {table}}
 SET o.state = '{waiting}', {unleased}, o.due_at = {delayed}, o.attempt = o.attempt - COALESCE(g.unused, 0)
-WHERE o.receipt = g.receipt AND o.state = 'leased';
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- The body of the stats statement. Returns the numbers of unclaimed, running and dead rows, and how
 -- long the oldest unclaimed row has been due. $1 limits the rows that each subquery counts. {1} is

@@ -152,12 +152,12 @@ UPDATE (SELECT w.seq, SUM(w.bytes) OVER (ORDER BY w.since, w.seq ROWS UNBOUNDED 
                 bytes BIGINT PATH '$[4]')) AS g) AS w
         WHERE w.lane IS NULL OR w.at = w.place ORDER BY w.since, w.seq LIMIT $4) AS g
 {row {table}}
-SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $1, o.receipt = $2, o.lease_until = {now} + $3
+SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $1, o.lease_token = $2, o.lease_until = {now} + $3
 WHERE g.bytes_before < $10;
 SELECT s.stop, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until{and_expired}
 FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
-    JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', expired TINYINT PATH '$[5]')) AS g {row {table}} AND o.receipt = $2) ON true;
+    JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', expired TINYINT PATH '$[5]')) AS g {row {table}} AND o.lease_token = $2) ON true;
 
 -- Further result columns of a claim. stored.sql overrides this part.
 -- part: and_expired

@@ -64,20 +64,6 @@ SELECT {now};
 -- messages if the chunk has an idempotency key. If the server truncates that list at
 -- max_allowed_packet, the statement deletes only rows without a key.
 -- name: delete_inbox
-SELECT COUNT(idempotency_key) > 0 INTO @inbox_keyed FROM (
-    SELECT idempotency_key {expired_inbox} AND {not_stored_formerly} ORDER BY recorded_at LIMIT $2) AS chunk;
-{whole} SELECT JSON_ARRAYAGG({key_hash {last_segment u.consumer}, u.idempotency_key}), COUNT(*) INTO @inbox_needed, @inbox_count FROM (
-    SELECT consumer, message_id, idempotency_key FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE @inbox_keyed AND state = 'dead'
-    UNION ALL
-    SELECT {owner o.consumer}, o.message_id, o.idempotency_key FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
-    STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE @inbox_keyed AND {is_retry_queue k.consumer}
-) AS u WHERE u.idempotency_key IS NOT NULL AND {taken u.consumer, u.message_id} IS NULL;
-SET @inbox_keyed = @inbox_keyed AND COALESCE(JSON_LENGTH(@inbox_needed), 0) = @inbox_count;
-{delete_inbox (idempotency_key IS NULL OR @inbox_keyed AND (
-    SELECT 1 FROM (SELECT DISTINCT g.hash FROM JSON_TABLE(@inbox_needed, '$[*]' COLUMNS (hash BIGINT PATH '$')) AS g) AS needed
-    WHERE needed.hash = {key_hash {last_segment consumer}, idempotency_key}) IS NULL)};
-
--- name: delete_inbox_indexed
 {delete_inbox {key_unneeded}};
 
 -- name: lock_stored
@@ -118,9 +104,6 @@ SELECT a.failed_at, 0 FROM {attempts};
 DELETE a FROM {attempts};
 
 -- name: oldest_inbox
-{oldest_inbox h.idempotency_key IS NULL};
-
--- name: oldest_inbox_indexed
 {oldest_inbox {key_unneeded}};
 
 -- name: oldest_stored

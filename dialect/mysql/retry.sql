@@ -52,10 +52,10 @@ SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, 
 --   $4  number of failed deliveries
 --   $5  backoff in microseconds
 -- name: postpone_again
-SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
+SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
 SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.due_at = {now} + $5
-WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
+WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 
 -- Returns the ID of the first unfinished message with the given ordering key, or no row if there is
 -- none. It searches both the retry queue and the main queue of the consumer.
@@ -152,9 +152,9 @@ SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8 {unless_kept};
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
 -- longer current is kept.
 --
--- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token}.
 -- name: retried
-DELETE o FROM {leases} {row inbox_stored} WHERE o.receipt = g.receipt AND o.state = 'leased';
+DELETE o FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
@@ -189,24 +189,13 @@ STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = CO
 --   $6  sequence number after which the page starts
 --   $7  maximum number of rows to return
 --   $8  whether to return payloads
--- name: list_postponed
-SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       CASE WHEN $8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, COALESCE(o.last_error, ''), f.last_failed_at
-FROM (SELECT s.*, IF(RIGHT(s.consumer, LENGTH($1)) = $1, LEFT(s.consumer, LENGTH(s.consumer) - LENGTH($1)), s.consumer) AS own
-      FROM inbox_stored AS s
-      WHERE s.state IN ('accepted', 'leased') AND (s.last_error IS NOT NULL OR RIGHT(s.consumer, LENGTH($1)) = $1)) AS o
-LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
-WHERE o.seq > $6 AND (LENGTH($2) = 0 OR o.own = $2) AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0)
-  AND ($5 = 0 OR f.last_failed_at <= {now} - $5)
-  AND COALESCE({taken o.own, o.message_id}, '') NOT IN ('p', IF(o.own = o.consumer, 'p', 'a'))
-ORDER BY o.seq LIMIT $7;
-
+--
 -- It merges one page of each queue and state. k.stop is the first row after that page, or NULL.
 --   - If the $7 rows after $6 all match, they are the result, and no queue is searched.
 --   - A main queue with at most 1,000 failed rows (k.few) is read from the index of those rows, which
 --     is not in sequence order. In any other main queue, a page passes over the rows that have not
 --     failed.
--- name: list_postponed_indexed
+-- name: list_postponed
 {whole} WITH near AS (
     SELECT o.seq FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq > $6 ORDER BY seq LIMIT $7) AS g {row inbox_stored}
     WHERE o.state IN ('accepted', 'leased') AND (LENGTH($2) = 0 OR {owner o.consumer} = $2) AND {retrying}

@@ -223,7 +223,7 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token, delay}.
 -- name: release
 {release};
 
@@ -231,14 +231,14 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $1  JSON array of {seq, lease_token}
 --   $2  lease duration in microseconds
 --
 -- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
 -- claims away, and the renewal must not wait for it.
 -- name: renew
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_held FROM (
-    SELECT o.seq FROM {leases} {row inbox_stored} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o} SKIP LOCKED) AS held;
+    SELECT o.seq FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o} SKIP LOCKED) AS held;
 UPDATE {seqs @inbox_held} {row inbox_stored} SET o.lease_until = {now} + $2;
 SELECT g.seq FROM {seqs @inbox_held};
 
@@ -246,7 +246,7 @@ SELECT g.seq FROM {seqs @inbox_held};
 -- ends its lease. The row is due again after "delay" microseconds. Only rows whose lease token is
 -- still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
 --
 -- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
@@ -254,7 +254,7 @@ SELECT g.seq FROM {seqs @inbox_held};
 {held};
 UPDATE {leases} {row inbox_stored}
 SET o.rejections = o.rejections + 1, o.last_error = g.error, o.state = 'accepted', {unleased}, o.due_at = {delayed}
-WHERE o.receipt = g.receipt AND o.state = 'leased';
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Returns the numbers of unclaimed, running and dead rows in a queue, and how long the oldest
 -- unclaimed row has been due, in microseconds. The last value is 0 or NULL if no row is due. A dead
@@ -262,7 +262,4 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
 -- name: stats
-{stats {earliest}};
-
--- name: stats_indexed
 {stats {earliest_indexed}};

@@ -1,17 +1,9 @@
 -- Statements with which the summary checks an alert about the outbox, for MySQL and MariaDB. The
 -- PostgreSQL file documents their arguments and results.
 
--- name: backlog
-SELECT topic, topic, {now} - MIN(due_at) FROM (
-    SELECT topic, due_at FROM outbox_messages FORCE INDEX (outbox_messages_due)
-    WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= {now} ORDER BY due_at, seq LIMIT $1) AS o
-GROUP BY topic
-UNION ALL
-{keyed_backlog};
-
 -- The index orders a topic's rows by due time only if they have no ordering key. The walk over the
 -- topics works like consumers_in in planner.sql.
--- name: backlog_indexed
+-- name: backlog
 {whole} WITH RECURSIVE walk (previous, name, n) AS (
     SELECT MIN(topic), MIN(topic), 1 FROM outbox_messages FORCE INDEX (outbox_messages_topic)
     UNION ALL

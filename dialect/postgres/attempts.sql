@@ -15,7 +15,7 @@ LOCK TABLE inbox_schema_attempts IN ROW EXCLUSIVE MODE NOWAIT;
 --
 -- Arguments: $1 sequence number, $2 lease token.
 -- name: lock_leased
-SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased' FOR UPDATE SKIP LOCKED;
+SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased' FOR UPDATE SKIP LOCKED;
 
 -- Adds an inbox entry. Returns its name and message ID if the message may now have too many entries.
 --

@@ -9,7 +9,7 @@
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 JSON array of
 -- queue names.
--- name: count_queues_indexed
+-- name: count_queues
 {each_queue}, dead AS NOT MATERIALIZED (
         SELECT consumer, message_id FROM inbox_stored AS o
         WHERE o.consumer = g.queue AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
@@ -18,17 +18,6 @@
         ORDER BY state, seq LIMIT $1::int
     )
     {queue_counts SELECT due_at FROM inbox_stored AS o WHERE consumer = g.queue AND state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1}
-) AS c;
-
--- name: count_queues
-{each_queue}, dead AS NOT MATERIALIZED (
-        SELECT consumer, message_id FROM inbox_stored WHERE consumer = g.queue AND state = 'dead' ORDER BY finished_at, seq
-    ), failing AS NOT MATERIALIZED (
-        (SELECT rejections FROM inbox_stored WHERE consumer = g.queue AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at DESC LIMIT $1::int)
-        UNION ALL
-        SELECT rejections FROM keyed WHERE state = 'accepted'
-    )
-    {queue_counts SELECT min(due_at) FROM keyed WHERE state = 'accepted'}
 ) AS c;
 
 -- Starts count_queues, and opens the subquery for the queue g.
@@ -55,10 +44,6 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 
 -- Reads one row of the queue $1. It returns no row only if the queue has no unclaimed row with an
 -- ordering key, and false only if no such row is due.
--- name: first_keyed_indexed
+-- name: first_keyed
 SELECT o.due_at <= now() FROM inbox_stored AS o
 WHERE o.consumer = $1::text AND o.state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1;
-
--- name: first_keyed
-SELECT true FROM inbox_stored
-WHERE consumer = $1::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 1;

@@ -122,10 +122,6 @@ ORDER BY at DESC, seq DESC;
 -- are not yet due and false for due messages, $6 and $7 cursor (time and sequence number), $8 scan
 -- limit, $9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
-{inbox_open (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
-             WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)};
-
--- name: inbox_open_indexed
 {inbox_open {keyed_page SELECT s.consumer, {open_columns} FROM inbox_stored AS s WHERE s.consumer = k.consumer AND s.state = $1::text AND {open_keyed s}}};
 
 -- part: open_columns
@@ -260,10 +256,6 @@ UNION ALL
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
-{outbox_open (SELECT {open_columns} FROM outbox_messages AS s
-              WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 10000)};
-
--- name: outbox_open_indexed
 {outbox_open {keyed_page SELECT {open_columns} FROM outbox_messages AS s WHERE s.state = $1::text AND {open_keyed s}}};
 
 -- The body of outbox_open. {1} selects rows with an ordering key.

@@ -135,7 +135,7 @@ SELECT consumer FROM {consumers_of inbox_stored} AS k;
 --   $5  sequence number after which the page starts
 --   $6  maximum number of rows to return
 --   $7  whether to return payloads
--- name: list_dead_indexed
+-- name: list_dead
 {dead_page SELECT d.seq FROM (SELECT $1::text AS consumer WHERE $1::text <> ''
                               UNION ALL
                               SELECT consumer FROM {consumers_by state FROM inbox_stored AS o WHERE {failed o}} AS k WHERE $1::text = '') AS k
@@ -143,11 +143,6 @@ SELECT consumer FROM {consumers_of inbox_stored} AS k;
         SELECT o.seq FROM inbox_stored AS o
         WHERE o.consumer = k.consumer AND {failed o} AND (o.state, o.seq) > ('dead', $5::bigint) AND o.state <= 'dead' AND {dead_fits}
         ORDER BY o.state, o.seq LIMIT $6::int) AS d};
-
--- name: list_dead
-{dead_page SELECT seq FROM inbox_stored AS o
-    WHERE o.seq = ANY (ARRAY(SELECT seq FROM inbox_stored WHERE state = 'dead' AND (seq > $5::bigint) IS TRUE ORDER BY finished_at, seq))
-      AND {dead_fits} ORDER BY o.seq LIMIT $6::int};
 
 -- The first rows of those that the query {1} selects.
 -- part: dead_page

@@ -15,16 +15,16 @@ SELECT k.seq, k.leases FROM inbox_stored_expiries AS k WHERE {given};
 -- lease token is still current are affected. As after a nack, the row's failure count grows, but no
 -- attempt is counted. A message that has only waited gets neither an error nor a failure.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
 -- name: back_off
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, error text)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, error text)
 )
 UPDATE inbox_stored AS o
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.error END,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.error END,
     due_at = now() + g.delay * interval '1 microsecond', rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END
 FROM g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt;
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token;
 
 -- Replaces failing_errors in failures.sql, which saves the console a round trip. It also returns the
 -- unfinished messages that have a count, among the newest $5 counts. The rows are unordered, and a

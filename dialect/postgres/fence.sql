@@ -1,5 +1,5 @@
 -- Statements that mark a message of the durable inbox (stored by Accept, then leased by a
--- subscriber) as processed or dead, for PostgreSQL. The lease token (the receipt column) acts as a
+-- subscriber) as processed or dead, for PostgreSQL. The lease token acts as a
 -- fencing token: a process that has lost its lease cannot change the message.
 
 -- name: before_fence
@@ -12,7 +12,7 @@
 -- inbox_stored and inbox_messages. Returns one text value per marked message: its sequence number,
 -- a space, and the schemas in search_path (see begin in inbox.sql).
 --
--- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token}.
 --
 -- This is the first statement of the handler's transaction, so a process whose lease has been taken
 -- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
@@ -20,12 +20,12 @@
 -- key; see complete_claims in outbox.sql.
 -- name: fence
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 ), handled AS (
     UPDATE inbox_stored AS o
-    SET state = 'processed', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+    SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
     FROM g
-    WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+    WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
     RETURNING o.seq, o.consumer, o.message_id
 ), settled AS (
     UPDATE inbox_messages AS m
@@ -53,8 +53,8 @@ WHERE concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], 
 -- part: fence_one
 WITH handled AS (
     UPDATE inbox_stored
-    SET state = 'processed', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
-    WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
+    SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id
 ), settled AS (
     UPDATE inbox_messages
@@ -71,8 +71,8 @@ SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled
 -- name: fence_bury
 WITH buried AS (
     UPDATE inbox_stored
-    SET state = 'dead', finished_at = now(), last_error = $3::text, rejections = $4::int, receipt = NULL, lease_owner = NULL, lease_until = NULL
-    WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
+    SET state = 'dead', finished_at = now(), last_error = $3::text, rejections = $4::int, lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id
 ), forgotten AS (
     DELETE FROM inbox_messages
@@ -86,5 +86,5 @@ SELECT seq FROM buried;
 -- Arguments: $1 sequence number, $2 lease token, $3 suffix.
 -- name: start
 UPDATE inbox_stored SET lease_owner = replace(lease_owner, $3::text, '')
-WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
+WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
 RETURNING seq;

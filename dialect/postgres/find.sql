@@ -72,6 +72,9 @@ ORDER BY 1;
 -- part: keys_in_queue
 SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE consumer = k.consumer
 
+-- Without an index on the idempotency key, the search is limited to the $3 most recent dead messages
+-- and $3 rows of the retry queues. A retry queue is read in the order of its three partial indexes.
+--
 -- Finds messages with the given tenant and idempotency key that are dead or in a retry queue.
 -- Returns the queue name and message ID of up to 100 of them.
 --
@@ -82,30 +85,12 @@ SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored W
 --   $4  suffix of retry queue names
 --
 -- The search is limited to $3 rows with the key.
--- name: find_former_holder_indexed
+-- name: find_former_holder
 SELECT consumer, message_id FROM (
     SELECT o.* FROM unnest(ARRAY[false, true]) AS c(copy) CROSS JOIN LATERAL (
         SELECT * FROM inbox_stored AS o
         WHERE {failed o} AND {other_id o} = c.copy AND o.idempotency_key BETWEEN $2::text AND $2::text ORDER BY o.idempotency_key LIMIT $3::int) AS o) AS o
 WHERE tenant_id = $1::text AND (state = 'dead' OR right(consumer, length($4::text)) = $4::text AND finished_at IS NULL)
-ORDER BY seq LIMIT 100;
-
--- Without an index on the idempotency key, the search is limited to the $3 most recent dead messages
--- and $3 rows of the retry queues. A retry queue is read in the order of its three partial indexes.
--- name: find_former_holder
-WITH dead AS MATERIALIZED (
-    SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $3::int
-), waiting AS MATERIALIZED (
-    SELECT o.* FROM (SELECT * FROM {consumers_of inbox_stored} AS k WHERE right(consumer, length($4::text)) = $4::text OFFSET 0) AS k CROSS JOIN LATERAL (
-        ({keys_in_queue} AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $3::int)
-        UNION ALL
-        ({keys_in_queue} AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $3::int)
-        UNION ALL
-        ({keys_in_queue} AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $3::int)) AS o
-    LIMIT $3::int
-)
-SELECT consumer, message_id FROM (SELECT * FROM dead UNION ALL SELECT * FROM waiting) AS o
-WHERE tenant_id = $1::text AND idempotency_key = $2::text
 ORDER BY seq LIMIT 100;
 
 -- Returns every outbox row with the given message ID, across all topics.

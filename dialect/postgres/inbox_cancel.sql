@@ -42,7 +42,7 @@ SELECT metadata FROM inbox_stored WHERE seq = $1::bigint AND state = $2::text FO
 --
 -- Arguments: $1 sequence number, $2 suffix.
 -- name: unclaim
-UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, receipt = NULL, lease_owner = NULL, lease_until = NULL
+UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = (SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND strpos(lease_owner, $2::text) > 0 FOR UPDATE SKIP LOCKED);
 
 -- Sets the due time of a locked row.
@@ -57,7 +57,7 @@ UPDATE inbox_stored SET due_at = 'epoch'::timestamptz + $2::bigint * interval '1
 -- name: finish
 UPDATE inbox_stored
 SET consumer = $2::text, state = 'processed', finished_at = 'epoch'::timestamptz + $3::bigint * interval '1 microsecond', rejections = 0,
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = $1::bigint;
 
 -- Arguments: $1 sequence number, $2 time of the cancellation.

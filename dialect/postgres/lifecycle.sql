@@ -26,9 +26,9 @@ SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $
 -- deleted, which means that xmax is 0 or equals xmin. A claim or renewal locks the row before
 -- updating it, which leaves xmax = xmin on the new version.
 -- name: retry_leased
-SELECT 1 FROM (SELECT o.message_id, o.receipt, o.xmax = '0'::xid OR o.xmax = o.xmin AS unchanged FROM inbox_stored AS o, {by_index}
+SELECT 1 FROM (SELECT o.message_id, o.lease_token, o.xmax = '0'::xid OR o.xmax = o.xmin AS unchanged FROM inbox_stored AS o, {by_index}
                WHERE o.seq BETWEEN $3::bigint AND $3::bigint ORDER BY o.seq LIMIT 1) AS retry
-WHERE message_id = $2::text AND receipt = $4::text AND CASE WHEN unchanged THEN true ELSE (
+WHERE message_id = $2::text AND lease_token = $4::text AND CASE WHEN unchanged THEN true ELSE (
     SELECT count(*) FROM (SELECT FROM inbox_messages, {by_index}
                           WHERE consumer = $1::text AND message_id BETWEEN $2::text AND $2::text ORDER BY message_id LIMIT 2) AS m) = 1 END;
 
@@ -43,7 +43,7 @@ WHERE message_id = $2::text AND receipt = $4::text AND CASE WHEN unchanged THEN 
 --   $2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
-WHERE seq = $1::bigint AND (receipt = $2::text OR $2::text = '' AND (state <> 'leased' OR lease_until < now()))
+WHERE seq = $1::bigint AND (lease_token = $2::text OR $2::text = '' AND (state <> 'leased' OR lease_until < now()))
 FOR UPDATE;
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
@@ -63,7 +63,7 @@ FOR UPDATE;
 UPDATE inbox_stored
 SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key = $5::text, metadata = $6::text,
     last_error = $7::text, rejections = $8::int, due_at = now() + $9::bigint * interval '1 microsecond',
-    finished_at = CASE WHEN $3::text = 'dead' THEN now() END, receipt = NULL, lease_owner = NULL, lease_until = NULL
+    finished_at = CASE WHEN $3::text = 'dead' THEN now() END, lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = $1::bigint;
 
 -- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
@@ -90,20 +90,11 @@ SELECT (extract(epoch FROM now() - first_failed_at) * 1000000)::bigint FROM inbo
 --   $1  consumer
 --   $2  maximum number of rows to examine, applied separately to rows with and without an ordering
 --       key
--- name: count_retrying_indexed
+-- name: count_retrying
 SELECT count(*) FROM (
     SELECT rejections FROM inbox_stored AS o WHERE consumer = $1::text AND state BETWEEN 'accepted' AND 'accepted' AND {failed o}
     ORDER BY state, seq LIMIT $2::int) AS o
 WHERE rejections > 0;
-
--- name: count_retrying
-SELECT count(*) FROM (
-    (SELECT state, rejections FROM inbox_stored
-     WHERE consumer = $1::text AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at DESC LIMIT $2::int)
-    UNION ALL
-    (SELECT state, rejections FROM inbox_stored
-     WHERE consumer = $1::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $2::int)
-) AS o WHERE state = 'accepted' AND rejections > 0;
 
 -- Counts, by topic, the messages that a consumer received from a broker and stored after they
 -- failed or were blocked by their ordering key. Returns the topic, the number of messages in the
@@ -112,11 +103,8 @@ SELECT count(*) FROM (
 -- Arguments:
 --   $1  consumer
 --   $2  maximum number of rows to examine, applied separately to the retry queue and to dead messages
--- name: count_by_topic_indexed
-{by_topic o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq};
-
 -- name: count_by_topic
-{by_topic o.state = 'dead' ORDER BY o.finished_at, o.seq};
+{by_topic o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq};
 
 -- {1} selects and orders the dead rows.
 -- part: by_topic

@@ -2,7 +2,7 @@
 -- configured ones.
 --
 -- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
--- 'forwarded' (published) and 'dead'. The seq column is the sequence number, and the receipt column
+-- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the lease_token column
 -- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
 -- one JSON argument, so the statement text never changes and the driver needs no array support.
 --
@@ -22,8 +22,8 @@ FROM generate_series(1, $1::bigint);
 -- settings, and whether the role can use its sequence. The migrations create 20 columns and 4 check
 -- constraints, and only constant defaults.
 -- name: unmodified
-SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 4
-   AND (SELECT count(*) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) = 20
+SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 1
+   AND (SELECT count(*) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) = 25
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = c.oid)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE adrelid = c.oid AND adbin::text NOT LIKE '{CONST %')
@@ -381,7 +381,7 @@ expired AS MATERIALIZED (
 -- part: claimed
 claimed AS (
     UPDATE outbox_messages AS o
-    SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, receipt = $2::text,
+    SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, lease_token = $2::text,
         lease_until = clock_timestamp() + $3::bigint * interval '1 microsecond'
     WHERE o.seq = {1}
     RETURNING o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
@@ -409,7 +409,7 @@ patterns AS MATERIALIZED (
 
 -- Whether the row o is in the index outbox_messages_topic.
 -- part: unclaimed
-o.finished_at IS NULL AND o.receipt IS NULL
+o.finished_at IS NULL AND o.lease_token IS NULL
 
 -- The selected topics that have an unclaimed row.
 -- part: topics
@@ -429,12 +429,10 @@ topics AS MATERIALIZED (SELECT topic FROM {topics_by num_nulls(ordering_key) FRO
 -- with a NULL key if it cannot be claimed.
 --
 -- A dialect can define claimable_keys instead, which has neither $4 nor the second column.
--- name: claimable_keys_marked
-WITH {patterns $1} {all_keys};
-
+--
 -- Reads only the selected topics, unless they have $3 due rows with an ordering key. It may then also
 -- return blocked keys. The second column is the lowest sequence number of any unfinished row.
--- name: claimable_keys_marked_indexed
+-- name: claimable_keys_marked
 WITH {patterns $1}, {topics}, few AS MATERIALIZED (
     SELECT d.* FROM topics AS t CROSS JOIN LATERAL (
         SELECT o.ordering_key FROM outbox_messages AS o
@@ -476,14 +474,11 @@ ORDER BY heads.ordering_key LIMIT $3::int
 --   $6   JSON array of distinct ordering keys, each in hexadecimal
 --   $7   a number greater than the length of that array
 --   $11  topic filter as JSON (see encodeFilter in package outboxstore)
--- name: claim_topics
-WITH {patterns $11}, {given_keys}, {lease AND {selected}}
-SELECT NULL::text, claimed.* FROM claimed;
-
+--
 -- A claim that searches all due times reads each selected topic separately, so that it passes no
 -- excluded rows. It counts each topic's share of the oldest rows first, and locks only that many. If
 -- locked rows leave a gap, the search across all topics fills it.
--- name: claim_topics_indexed
+-- name: claim_topics
 WITH {patterns $11}, {given_keys}, {topics}, shares AS MATERIALIZED (
     SELECT topic, count(*) AS n FROM (
         SELECT t.topic FROM topics AS t CROSS JOIN LATERAL ({due_in_topic} LIMIT $4::int) AS d
@@ -523,22 +518,22 @@ SELECT (extract(epoch FROM now()) * 1000000)::bigint;
 -- their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--   $1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 --
 -- Grouping the rows by lease token makes the argument faster to parse. With a single token, the
--- check of each (seq, receipt) pair is skipped.
+-- check of each (seq, lease_token) pair is skipped.
 --
 -- The condition seq = ANY (ARRAY(…)) makes the planner use the primary key, here and in the
 -- statements below. For a join with a JSON list, the planner expects 100 rows and would scan even a
 -- table of 20,000 rows sequentially.
 -- name: complete_claims
 WITH g AS MATERIALIZED (
-    SELECT l.receipt, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
-    FROM json_to_recordset($1::text::json) AS l(receipt text, seqs text)
+    SELECT l.lease_token, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
+    FROM json_to_recordset($1::text::json) AS l(lease_token text, seqs text)
 )
 {complete}
-WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND receipt = ANY (ARRAY(SELECT receipt FROM g))
-  AND ((SELECT count(*) FROM g) = 1 OR (seq, receipt) IN (SELECT unnest(seqs), receipt FROM g))
+WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND lease_token = ANY (ARRAY(SELECT lease_token FROM g))
+  AND ((SELECT count(*) FROM g) = 1 OR (seq, lease_token) IN (SELECT unnest(seqs), lease_token FROM g))
 RETURNING seq;
 
 -- Deletes leased rows whose messages have been published. The library runs it instead of
@@ -546,22 +541,22 @@ RETURNING seq;
 -- still current are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--   $1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 WITH g AS MATERIALIZED (
-    SELECT l.receipt, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
-    FROM json_to_recordset($1::text::json) AS l(receipt text, seqs text)
+    SELECT l.lease_token, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
+    FROM json_to_recordset($1::text::json) AS l(lease_token text, seqs text)
 )
 DELETE FROM outbox_messages
-WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND receipt = ANY (ARRAY(SELECT receipt FROM g))
-  AND ((SELECT count(*) FROM g) = 1 OR (seq, receipt) IN (SELECT unnest(seqs), receipt FROM g))
+WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND lease_token = ANY (ARRAY(SELECT lease_token FROM g))
+  AND ((SELECT count(*) FROM g) = 1 OR (seq, lease_token) IN (SELECT unnest(seqs), lease_token FROM g))
 RETURNING seq;
 
 -- The next four statements do the work of complete_claims and remove_claims for a few rows, without a
 -- transaction or planner settings. Each changes rows only at the table sizes at which its plan is cheap.
 -- The library repeats the work for any other row; see completion in package outboxstore.
 --
--- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token}.
 -- name: complete_small
 {complete} FROM {few_leases {small}};
 
@@ -576,7 +571,7 @@ DELETE FROM outbox_messages AS o USING {few_leases {large}};
 
 -- part: complete
 UPDATE outbox_messages AS o
-SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+SET state = 'forwarded', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
 
 -- Whether the table is so small that any plan is cheap. A partitioned table has the size 0.
 -- part: small
@@ -589,44 +584,44 @@ pg_relation_size('outbox_messages') * current_setting('seq_page_cost')::float8 >
 -- Selects the rows in $1, if the condition {1} holds. num_nulls makes the planner expect
 -- one row. At a stricter default isolation level, the statement could cause serialization failures.
 -- part: few_leases
-json_to_recordset($1::text::json) AS l(seq bigint, receipt text), LATERAL (
+json_to_recordset($1::text::json) AS l(seq bigint, lease_token text), LATERAL (
     SELECT h.ctid AS place FROM outbox_messages AS h, {by_index} WHERE h.seq BETWEEN l.seq AND l.seq ORDER BY h.seq LIMIT 1) AS found
 WHERE (SELECT {1} AND current_setting('transaction_isolation') = 'read committed')
-  AND num_nulls(l.seq) = 0 AND o.ctid = found.place AND (o.seq = l.seq AND o.receipt = l.receipt AND o.state = 'leased') IS TRUE
+  AND num_nulls(l.seq) = 0 AND o.ctid = found.place AND (o.seq = l.seq AND o.lease_token = l.lease_token AND o.state = 'leased') IS TRUE
 RETURNING o.seq
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, unused}.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
 -- publisher and its claim must not count, and absent otherwise.
 -- name: release
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, unused int)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, unused int)
 )
 UPDATE outbox_messages AS o
-SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
+SET state = 'pending', lease_token = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
 -- are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $1  JSON array of {seq, lease_token}
 --   $2  lease duration in microseconds
 -- name: renew
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 )
 UPDATE outbox_messages AS o
 SET lease_until = clock_timestamp() + $2::bigint * interval '1 microsecond'
 FROM g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Records a failed publish of each given row and increments its rejection count. Only rows whose
@@ -637,13 +632,13 @@ RETURNING o.seq;
 --     sets "held" after a publisher panic.
 --   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, error, held, allowed}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed}.
 -- name: reject
 WITH l AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS r(
-        seq bigint, receipt text, delay bigint, error text, held boolean, allowed bigint)
+        seq bigint, lease_token text, delay bigint, error text, held boolean, allowed bigint)
 ), g AS MATERIALIZED (
-    SELECT m.seq, l.receipt, l.delay, l.error, l.held, m.rejections + 1 >= l.allowed AS dies
+    SELECT m.seq, l.lease_token, l.delay, l.error, l.held, m.rejections + 1 >= l.allowed AS dies
     FROM l JOIN outbox_messages AS m ON m.seq = l.seq
     WHERE m.seq = ANY (ARRAY(SELECT seq FROM l))
 )
@@ -652,24 +647,21 @@ SET rejections = o.rejections + 1,
     last_error = g.error,
     state = CASE WHEN g.dies THEN 'dead' WHEN g.held THEN o.state ELSE 'pending' END,
     finished_at = CASE WHEN g.dies THEN now() END,
-    receipt = CASE WHEN g.held AND NOT g.dies THEN o.receipt END,
+    lease_token = CASE WHEN g.held AND NOT g.dies THEN o.lease_token END,
     lease_owner = CASE WHEN g.held AND NOT g.dies THEN o.lease_owner END,
     lease_until = CASE WHEN g.held AND NOT g.dies THEN o.lease_until END,
     due_at = CASE WHEN g.delay > 0 AND NOT g.dies AND NOT g.held
                   THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
--- name: stats_indexed
-{stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
-
 -- name: stats
-{stats SELECT min(due_at) FROM keyed WHERE state = 'pending'};
+{stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
 -- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
 -- part: stats
@@ -705,7 +697,7 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 --
 -- Only the UNION branches for the requested state run. Requests for published rows or for any state
 -- read the table in sequence order, unless the topic has few rows.
--- name: list_indexed
+-- name: list
 WITH {fit}, open AS (
     SELECT d.seq FROM (SELECT $3::text AS topic WHERE $3::text <> ''
                        UNION ALL
@@ -719,19 +711,9 @@ WITH {fit}, open AS (
     (SELECT seq FROM fit AS o WHERE $1::text = 'leased' AND $5::text = '' AND state = 'leased' AND {open_keyed o} ORDER BY {free_at o})
 ), {page};
 
--- name: list
-WITH {fit}, open AS (
-    (SELECT seq FROM fit WHERE $1::text = 'dead' AND state = 'dead' ORDER BY finished_at, seq)
-    UNION ALL
-    (SELECT seq FROM fit WHERE $1::text = 'pending' AND state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq)
-    UNION ALL
-    (SELECT seq FROM fit WHERE $1::text IN ('pending', 'leased') AND $5::text = '' AND (state = $1::text) IS TRUE
-       AND state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq)
-), {page};
-
 -- Whether the row o is in the index outbox_messages_listed.
 -- part: is_listed
-o.receipt IS NULL AND o.state <> 'forwarded'
+o.lease_token IS NULL AND o.state <> 'forwarded'
 
 -- Whether the row o is in that index, after the state and sequence number {1}.
 -- part: listed_after
@@ -821,5 +803,5 @@ SELECT max(version) FROM inbox_schema;
 -- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
-       occurred_at, due_at, state, attempt, rejections, lease_owner, receipt, lease_until, last_error, finished_at
+       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at
 FROM outbox_messages WHERE false;

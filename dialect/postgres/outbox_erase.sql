@@ -66,7 +66,7 @@ WHERE {listed $1};
 -- Finishes those of the erased rows that are unfinished or dead, and ends their leases.
 -- name: cancel
 UPDATE outbox_messages AS o
-SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+SET state = 'forwarded', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE {listed $1} AND o.state <> 'forwarded';
 
 -- Marks rows as erased.

@@ -4,21 +4,6 @@
 -- name: before_poll
 SELECT {use_indexes};
 
--- Returns the positions, counted from 1, of the queues in which a claim may find rows. It must
--- include every queue in which claim_marked of stored.sql would find one. Including other queues
--- costs only a needless claim.
---
--- Arguments: $1 JSON array of queue names.
---
--- A retry queue with any row that has an ordering key is always returned; see or_duplicate in
--- stored.sql.
--- name: poll_indexed
-{without_key}
-   OR (SELECT o.due_at <= now() OR {is_retry_queue g.queue} FROM inbox_stored AS o
-       WHERE o.consumer = g.queue AND o.state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1)
-   OR (SELECT true FROM inbox_stored AS o
-       WHERE o.consumer = g.queue AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT 1);
-
 -- part: without_key
 SELECT g.n FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS g(queue, n)
 WHERE (SELECT o.due_at FROM inbox_stored AS o
@@ -30,9 +15,18 @@ WHERE (SELECT o.due_at FROM inbox_stored AS o
 
 -- Without an index on their due time, a queue with 100 rows that have an ordering key is always
 -- returned.
+--
+-- Returns the positions, counted from 1, of the queues in which a claim may find rows. It must
+-- include every queue in which claim_marked of stored.sql would find one. Including other queues
+-- costs only a needless claim.
+--
+-- Arguments: $1 JSON array of queue names.
+--
+-- A retry queue with any row that has an ordering key is always returned; see or_duplicate in
+-- stored.sql.
 -- name: poll
 {without_key}
-   OR (SELECT count(*) = 100 OR bool_or(CASE k.state WHEN 'accepted' THEN k.due_at <= now() OR {is_retry_queue g.queue} ELSE k.lease_until < now() END)
-       FROM (SELECT o.state, o.due_at, o.lease_until FROM inbox_stored AS o
-             WHERE o.consumer = g.queue AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
-             ORDER BY o.ordering_key, o.seq LIMIT 100) AS k);
+   OR (SELECT o.due_at <= now() OR {is_retry_queue g.queue} FROM inbox_stored AS o
+       WHERE o.consumer = g.queue AND o.state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1)
+   OR (SELECT true FROM inbox_stored AS o
+       WHERE o.consumer = g.queue AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT 1);

@@ -94,9 +94,6 @@ SELECT {age_index};
 --   - That message has the row's message ID and is stored under the consumer's former name (see
 --     not_stored_formerly in parts.sql).
 -- name: delete_inbox
-WITH RECURSIVE {needed_keys}, {delete_inbox {not_needed}};
-
--- name: delete_inbox_indexed
 WITH {delete_inbox {key_unneeded}};
 
 -- Deletes the failure records, dead rows and stripped rows of messages whose inbox rows were just
@@ -184,9 +181,6 @@ WITH latest AS MATERIALIZED (
 
 -- Without the indexes of migration 5, rows with an idempotency key are ignored.
 -- name: oldest_inbox
-{oldest_inbox h.idempotency_key IS NULL};
-
--- name: oldest_inbox_indexed
 {oldest_inbox {key_unneeded}};
 
 -- Stripped rows are ignored.

@@ -34,7 +34,7 @@ VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::int, $8
         $10::text, now() + $11::bigint * interval '1 microsecond', $12::text, $13::text,
         timestamptz 'epoch' + $14::bigint * interval '1 microsecond')
 ON CONFLICT (consumer, message_id) DO UPDATE
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
 -- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
@@ -48,9 +48,9 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
 --   $5  backoff in microseconds
 -- name: postpone_again
 UPDATE inbox_stored
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = $3::text, rejections = $4::int,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = $3::text, rejections = $4::int,
     due_at = now() + $5::bigint * interval '1 microsecond'
-WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
+WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
 RETURNING seq;
 
 -- Returns the ID of the first unfinished message with the given ordering key, or no row if there is
@@ -159,13 +159,13 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
 -- longer current is kept.
 --
--- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token}.
 -- name: retried
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 )
 DELETE FROM inbox_stored AS o USING g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased';
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
@@ -191,7 +191,7 @@ DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
 --   $6  sequence number after which the page starts
 --   $7  maximum number of rows to return
 --   $8  whether to return payloads
--- name: list_postponed_indexed
+-- name: list_postponed
 {waiting_page SELECT d.seq FROM (SELECT unnest(ARRAY[$2::text, $2::text || $1::text]) AS consumer WHERE $2::text <> ''
                                  UNION ALL
                                  SELECT consumer FROM {consumers_by state FROM inbox_stored AS o WHERE {failed o}} AS k WHERE $2::text = '') AS k
@@ -199,11 +199,6 @@ DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
         SELECT o.seq FROM inbox_stored AS o
         WHERE o.consumer = k.consumer AND {failed o} AND (o.state, o.seq) > (wanted.state, $6::bigint) AND o.state <= wanted.state AND {waiting_fits}
         ORDER BY o.state, o.seq LIMIT $7::int) AS d};
-
--- name: list_postponed
-{waiting_page SELECT seq FROM inbox_stored AS o
-    WHERE o.seq > $6::bigint AND (o.state IN ('accepted', 'leased') AND {failed o} AND $1::text <> '') IS TRUE AND {waiting_fits}
-    ORDER BY o.seq LIMIT $7::int};
 
 -- The first rows of those that the query {1} selects.
 -- part: waiting_page

@@ -390,7 +390,7 @@ claimed AS (
 
 -- part: lease_where
 UPDATE inbox_stored AS o
-    SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, receipt = $2::text,
+    SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, lease_token = $2::text,
         lease_until = clock_timestamp() + $3::bigint * interval '1 microsecond'
     WHERE {1}
     RETURNING o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
@@ -403,38 +403,38 @@ UPDATE inbox_stored AS o
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, lease_token, delay}.
 --
 -- The condition seq = ANY (ARRAY(…)) makes the planner use the primary key, here and in the
 -- statements below; see complete_claims in outbox.sql.
 -- name: release
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, unused int)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, unused int)
 )
 UPDATE inbox_stored AS o
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
 -- are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $1  JSON array of {seq, lease_token}
 --   $2  lease duration in microseconds
 --
 -- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
 -- claims away, and the renewal must not wait for it.
 -- name: renew
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 )
 UPDATE inbox_stored
 SET lease_until = clock_timestamp() + $2::bigint * interval '1 microsecond'
 WHERE seq = ANY (ARRAY(
-    SELECT o.seq FROM g JOIN inbox_stored AS o ON o.seq = g.seq AND o.receipt = g.receipt
+    SELECT o.seq FROM g JOIN inbox_stored AS o ON o.seq = g.seq AND o.lease_token = g.lease_token
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.state = 'leased'
     FOR UPDATE OF o SKIP LOCKED))
 RETURNING seq;
@@ -443,20 +443,20 @@ RETURNING seq;
 -- ends its lease. The row is due again after "delay" microseconds. Only rows whose lease token is
 -- still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
 --
 -- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
 -- name: reject
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, error text)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, error text)
 )
 UPDATE inbox_stored AS o
 SET rejections = o.rejections + 1, last_error = g.error,
-    state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+    state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
-WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Returns the numbers of unclaimed, running and dead rows in a queue, and how long the oldest
@@ -464,16 +464,11 @@ RETURNING o.seq;
 -- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
--- name: stats_indexed
+-- name: stats
 WITH dead AS NOT MATERIALIZED (
     SELECT consumer, message_id FROM inbox_stored AS o
     WHERE o.consumer = $2::text AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
 ), {stats SELECT due_at FROM inbox_stored AS o WHERE consumer = $2::text AND state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
-
--- name: stats
-WITH dead AS NOT MATERIALIZED (
-    SELECT consumer, message_id FROM inbox_stored WHERE consumer = $2::text AND state = 'dead' ORDER BY finished_at, seq
-), {stats SELECT min(due_at) FROM keyed WHERE state = 'accepted'};
 
 -- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
 -- part: stats

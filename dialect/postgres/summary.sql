@@ -6,18 +6,11 @@
 --
 -- Columns: topic, topic of the first unfinished row with the same ordering key, and the time since the
 -- due time in microseconds.
--- name: backlog
-SELECT topic, topic, {overdue min(due_at)} FROM (
-    SELECT topic, due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= statement_timestamp()
-    ORDER BY due_at, seq LIMIT $1::int) AS o
-GROUP BY topic
-UNION ALL
-{keyed_backlog};
-
+--
 -- Like backlog, but finds the oldest rows of up to $1 topics, however many rows the others have.
--- name: backlog_indexed
+-- name: backlog
 WITH topics AS MATERIALIZED (
-    SELECT topic FROM {topics_by num_nulls(ordering_key) FROM outbox_messages WHERE finished_at IS NULL AND receipt IS NULL} AS o LIMIT $1::int
+    SELECT topic FROM {topics_by num_nulls(ordering_key) FROM outbox_messages WHERE finished_at IS NULL AND lease_token IS NULL} AS o LIMIT $1::int
 )
 SELECT t.topic, coalesce((
            SELECT e.topic FROM outbox_messages AS e
@@ -26,7 +19,7 @@ SELECT t.topic, coalesce((
        {overdue o.due_at}
 FROM topics AS t, (VALUES (0), (1)) AS n(keyless), LATERAL (
     SELECT m.ordering_key, m.due_at FROM outbox_messages AS m
-    WHERE m.topic = t.topic AND num_nulls(m.ordering_key) = n.keyless AND m.finished_at IS NULL AND m.receipt IS NULL
+    WHERE m.topic = t.topic AND num_nulls(m.ordering_key) = n.keyless AND m.finished_at IS NULL AND m.lease_token IS NULL
       AND m.due_at <= statement_timestamp() ORDER BY m.due_at, m.seq LIMIT 1) AS o
 UNION ALL
 {keyed_backlog};

@@ -92,7 +92,7 @@ FROM inbox_stored AS o WHERE o.consumer = $1::text AND o.state = 'accepted' AND 
 -- The unclaimed rows o of the tenant $3, in the index inbox_stored_tenant_key.
 -- part: by_key
 FROM inbox_stored AS o
-WHERE o.consumer = $1::text AND o.tenant_id = $3::text AND o.finished_at IS NULL AND o.receipt IS NULL AND octet_length(o.tenant_id) >= 0
+WHERE o.consumer = $1::text AND o.tenant_id = $3::text AND o.finished_at IS NULL AND o.lease_token IS NULL AND octet_length(o.tenant_id) >= 0
 
 -- part: key
 coalesce(o.ordering_key, '')
@@ -215,7 +215,7 @@ ORDER BY due_at, seq;
 -- Further arguments: $5 lease owner, $6 lease token, $7 end of the lease.
 -- name: lease
 UPDATE inbox_stored AS o
-SET state = 'leased', attempt = o.attempt + 1, lease_owner = $5::text, receipt = $6::text, lease_until = {at $7}
+SET state = 'leased', attempt = o.attempt + 1, lease_owner = $5::text, lease_token = $6::text, lease_until = {at $7}
 WHERE o.seq = ANY (ARRAY(
     SELECT f.seq FROM inbox_stored AS f WHERE f.seq = ANY (ARRAY(SELECT json_array_elements_text($3::text::json)::bigint))
       AND (f.consumer = $1::text AND f.state = $4::text AND {free_at f} <= {at $2}) IS TRUE FOR UPDATE SKIP LOCKED))

@@ -1,7 +1,7 @@
 -- Reads of the backlog in inbox_stored, for SQLite. postgres/backlog.sql documents the arguments and
 -- results.
 
--- name: count_queues_indexed
+-- name: count_queues
 SELECT g.key + 1,
        {count_inbox o.consumer = g.value AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = g.value AND o.state = 'leased' LIMIT ?1},
        {count_dead {selective o.state = 'dead'} AND {failed o}},
@@ -9,19 +9,6 @@ SELECT g.key + 1,
        CASE WHEN {is_retry_queue g.value} THEN 0 ELSE (SELECT count(*) FROM (
            SELECT o.rejections FROM inbox_stored AS o WHERE {selective o.consumer = g.value} AND o.state = 'accepted' AND {failed o} LIMIT 2 * ?1
        ) WHERE rejections > 0) END
-FROM json_each(?2) AS g;
-
--- name: count_queues
-SELECT g.key + 1,
-       (SELECT count(*) FROM {unkeyed_rows 'accepted' ORDER BY due_at, seq}) + (SELECT count(*) FROM {keyed_rows} WHERE state = 'accepted'),
-       (SELECT count(*) FROM {unkeyed_rows 'leased'}) + (SELECT count(*) FROM {keyed_rows} WHERE state = 'leased'),
-       {count_dead o.state = 'dead'},
-       (SELECT max(0, CAST({now} - min(due_at) AS INTEGER)) FROM (
-           SELECT min(due_at) AS due_at FROM {unkeyed_rows 'accepted' ORDER BY due_at, seq} WHERE due_at < ''
-           UNION ALL SELECT min(due_at) FROM {keyed_rows} WHERE state = 'accepted' AND due_at < '')),
-       CASE WHEN {is_retry_queue g.value} THEN 0 ELSE
-           (SELECT count(*) FROM {unkeyed_rows 'accepted' ORDER BY due_at DESC} WHERE rejections > 0)
-           + (SELECT count(*) FROM {keyed_rows} WHERE state = 'accepted' AND rejections > 0) END
 FROM json_each(?2) AS g;
 
 -- The first rows of the queue g that have no ordering key. {1} is their state and an optional order.
@@ -38,10 +25,6 @@ FROM json_each(?2) AS g;
 (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = g.value AND {1}
            AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1))
 
--- name: first_keyed_indexed
+-- name: first_keyed
 SELECT o.due_at <= {now} FROM inbox_stored AS o {sorted}
 WHERE {selective o.consumer = ?1} AND o.state = 'accepted' AND {has_key o} ORDER BY o.due_at LIMIT 1;
-
--- name: first_keyed
-SELECT true FROM inbox_stored
-WHERE consumer = ?1 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 1;

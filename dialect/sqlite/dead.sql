@@ -159,13 +159,9 @@ SELECT name FROM queues WHERE name IS NOT NULL;
 --   ?5  sequence number after which the page starts
 --   ?6  maximum number of rows to return
 --   ?7  whether to return payloads
--- name: list_dead
-SELECT {dead_columns}
-FROM inbox_stored AS o
-WHERE o.state IN ('processed', 'dead') AND (?1 = '' OR o.consumer = ?1) AND {dead_page};
-
+--
 -- It merges one page of each consumer.
--- name: list_dead_indexed
+-- name: list_dead
 WITH RECURSIVE {queues}, page(seq) AS MATERIALIZED (
     SELECT p.value FROM queues AS q CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
         SELECT o.seq FROM inbox_stored AS o WHERE {selective o.consumer = q.name} AND {failed o} AND {dead_page}))) AS p

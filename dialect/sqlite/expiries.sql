@@ -14,10 +14,10 @@ SELECT k.seq, k.leases FROM inbox_stored_expiries AS k WHERE {given};
 -- lease token is still current are affected. As after a nack, the row's failure count grows, but no
 -- attempt is counted. A message that has only waited gets neither an error nor a failure.
 --
--- Arguments: ?1 JSON array of {seq, receipt, delay, error}.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, error}.
 -- name: back_off
 UPDATE inbox_stored AS o
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.value ->> 'error' END,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.value ->> 'error' END,
     due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END
 {from_leases};
 

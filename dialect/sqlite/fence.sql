@@ -1,19 +1,19 @@
 -- Statements that mark a message of the durable inbox (stored by Accept, then leased by a
--- subscriber) as processed or dead, for SQLite. The lease token (the receipt column) acts as a
+-- subscriber) as processed or dead, for SQLite. The lease token acts as a
 -- fencing token: a process that has lost its lease cannot change the message. A SQLite statement
 -- writes only one table, so each operation has a second statement for inbox_messages.
 
 -- Marks accepted messages as processed, if their lease tokens are still current. Returns the
 -- sequence numbers of the marked messages.
 --
--- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: ?1 JSON array of {seq, lease_token}.
 --
 -- This is the first statement of the handler's transaction, so a process whose lease has been taken
 -- over cannot commit the handler's writes.
 -- name: fence
 UPDATE inbox_stored AS o
 SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 {from_leases}
 RETURNING seq;
 
@@ -21,7 +21,7 @@ RETURNING seq;
 -- argument after the fence statement, which has marked the same messages as processed in
 -- inbox_stored.
 --
--- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: ?1 JSON array of {seq, lease_token}.
 -- name: fence_ledger
 UPDATE inbox_messages AS m
 SET state = 'p', recorded_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -37,8 +37,8 @@ RETURNING message_id;
 -- name: fence_bury
 UPDATE inbox_stored
 SET state = 'dead', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
-WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
+WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
 RETURNING seq;
 
 -- Deletes the inbox row of the message that fence_bury has marked as dead, so that a replay or a
@@ -62,5 +62,5 @@ RETURNING message_id;
 -- Arguments: ?1 sequence number, ?2 lease token, ?3 suffix.
 -- name: start
 UPDATE inbox_stored SET lease_owner = replace(lease_owner, ?3, '')
-WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
+WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
 RETURNING seq;

@@ -97,22 +97,6 @@ ORDER BY 1;
 -- Without an index on the idempotency key, the search is limited to the ?3 most recent dead messages
 -- and ?3 rows of the retry queues.
 -- name: find_former_holder
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), dead AS MATERIALIZED (
-    SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE state = 'dead' AND state IN ('processed', 'dead') ORDER BY finished_at DESC, seq DESC LIMIT ?3
-), waiting AS MATERIALIZED (
-    SELECT o.seq, o.consumer, o.message_id, o.tenant_id, o.idempotency_key
-    FROM storing AS k CROSS JOIN inbox_stored AS o ON {selective o.consumer = k.consumer} AND o.state IN ('accepted', 'leased')
-    WHERE substr(k.consumer, -length(?4)) = ?4 LIMIT ?3
-)
-SELECT consumer, message_id FROM (SELECT * FROM dead UNION ALL SELECT * FROM waiting) AS o
-WHERE tenant_id = ?1 AND idempotency_key = ?2
-ORDER BY seq LIMIT 100;
-
--- name: find_former_holder_indexed
 SELECT o.consumer, o.message_id FROM inbox_stored AS o
 WHERE {by_index o} AND {failed o} AND {other_id o} IN (0, 1) AND o.idempotency_key = ?2 AND o.tenant_id = ?1 AND ?3 > 0
   AND (o.state = 'dead' OR substr(o.consumer, -length(?4)) = ?4)

@@ -26,7 +26,7 @@ SELECT metadata FROM inbox_stored WHERE seq = ?1 AND state = ?2;
 --
 -- Arguments: ?1 sequence number, ?2 suffix.
 -- name: unclaim
-UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, receipt = NULL, lease_owner = NULL, lease_until = NULL
+UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = ?1 AND instr(lease_owner, ?2) > 0;
 
 -- Sets the due time of a locked row.
@@ -41,7 +41,7 @@ UPDATE inbox_stored SET due_at = ?2 WHERE seq = ?1;
 -- name: finish
 UPDATE inbox_stored
 SET consumer = ?2, state = 'processed', finished_at = ?3, rejections = 0,
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = ?1;
 
 -- Arguments: ?1 sequence number, ?2 time of the cancellation.

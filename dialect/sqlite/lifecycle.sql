@@ -15,7 +15,7 @@ SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number, ?4 lease token.
 -- name: retry_leased
-SELECT 1 FROM inbox_stored WHERE seq = ?3 AND receipt = ?4 AND message_id = ?2 AND {owner consumer} = ?1;
+SELECT 1 FROM inbox_stored WHERE seq = ?3 AND lease_token = ?4 AND message_id = ?2 AND {owner consumer} = ?1;
 
 -- Returns a stored message. It returns a row only if ?2 is the message's lease token, or if ?2 is
 -- empty and the message has no unexpired lease. No row lock is needed, because the transaction
@@ -29,7 +29,7 @@ SELECT 1 FROM inbox_stored WHERE seq = ?3 AND receipt = ?4 AND message_id = ?2 A
 --   ?2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
-WHERE seq = ?1 AND (receipt = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_until < {now}));
+WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_until < {now}));
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
 -- lock_record, in the same transaction.
@@ -47,7 +47,7 @@ WHERE seq = ?1 AND (receipt = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_unti
 -- name: update_record
 UPDATE inbox_stored
 SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = ?6, last_error = ?7, rejections = ?8, due_at = {now} + ?9,
-    finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, receipt = NULL, lease_owner = NULL, lease_until = NULL
+    finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = ?1;
 
 -- Moves a dead message to the end of the queue ?1 and makes it due immediately, with its attempt
@@ -73,17 +73,9 @@ SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = ?1 AND messa
 --   ?1  consumer
 --   ?2  maximum number of rows to examine, applied separately to rows with and without an ordering
 --       key
--- name: count_retrying
-SELECT count(*) FROM (
-    SELECT * FROM (SELECT state, rejections FROM inbox_stored
-                   WHERE consumer = ?1 AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at DESC LIMIT ?2)
-    UNION ALL
-    SELECT * FROM (SELECT state, rejections FROM inbox_stored
-                   WHERE consumer = ?1 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?2)
-) WHERE state = 'accepted' AND rejections > 0;
-
+--
 -- It examines only rows that have failed. Those that were replayed since then are not counted.
--- name: count_retrying_indexed
+-- name: count_retrying
 SELECT count(*) FROM (
     SELECT o.rejections FROM inbox_stored AS o WHERE {selective o.consumer = ?1} AND o.state = 'accepted' AND {failed o} LIMIT 2 * ?2
 ) WHERE rejections > 0;
@@ -96,9 +88,6 @@ SELECT count(*) FROM (
 --   ?1  consumer
 --   ?2  maximum number of rows to count, applied separately to the retry queue and to dead messages
 -- name: count_by_topic
-{by_topic +o.consumer = ?1 AND o.state IN ('processed', 'dead')};
-
--- name: count_by_topic_indexed
 {by_topic {selective o.consumer = ?1} AND {failed o}};
 
 -- The body of count_by_topic. {1} selects the consumer's rows, and decides which index finds the dead ones.

@@ -2,7 +2,7 @@
 -- ones.
 --
 -- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
--- 'forwarded' (published) and 'dead'. The seq column is the sequence number, and the receipt column
+-- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the lease_token column
 -- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
 -- one JSON argument, so the statement text never changes and the driver needs no array support.
 --
@@ -81,9 +81,6 @@ CROSS JOIN outbox_messages AS o ON {seq o} = coalesce(
 --
 -- Without the + after each LIMIT, SQLite would compile the statement again for every execution.
 -- name: claim_bounded
-WITH RECURSIVE {scan_all ?6}, {lanes}, {due}, {lease};
-
--- name: claim_bounded_indexed
 WITH RECURSIVE {ranges 'pending'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM ranges AS r CROSS JOIN outbox_messages AS o WHERE {has_key o} AND {in_range}
 ), {scan_ready ?6}, {lanes}, {due}, {lease};
@@ -159,7 +156,7 @@ dated(seq, since) AS MATERIALIZED (
     WHERE bytes_before < ?10
 )
 UPDATE outbox_messages AS o
-SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
+SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, lease_token = ?2,
     lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?3,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE {seq o} IN (SELECT seq FROM picked)
@@ -184,19 +181,9 @@ patterns(name, prefix, selects) AS MATERIALIZED (
 --   ?1  topic filter as JSON (see encodeFilter in package outboxstore)
 --   ?2  ordering key after which the search starts, or '' to start at the first key
 --   ?3  maximum number of keys to return
--- name: claimable_keys
-WITH {patterns ?1}
-SELECT o.ordering_key FROM outbox_messages AS o
-WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= ?2 AND (o.ordering_key > ?2 OR ?2 = '')
-  AND {selected}
-  AND CASE WHEN o.state = 'leased' THEN o.lease_until + 1 WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END
-      <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-  AND NOT EXISTS (SELECT 1 FROM outbox_messages AS h
-                  WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND {selective h.ordering_key = o.ordering_key} AND h.seq < o.seq)
-ORDER BY o.ordering_key LIMIT ?3;
-
+--
 -- The order is that of scan. ORDER BY would make SQLite finish the scan before it applies the limit.
--- name: claimable_keys_indexed
+-- name: claimable_keys
 WITH RECURSIVE {patterns ?1}, {topics}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM topics AS t CROSS JOIN ranges AS r CROSS JOIN outbox_messages AS o
     WHERE r.state <> 'leased' AND {unclaimed o} AND {selective o.topic = t.topic} AND (o.ordering_key IS NULL) = 0 AND o.due_at BETWEEN r.low AND r.high
@@ -207,7 +194,7 @@ SELECT o.ordering_key FROM {free_heads} AND {selected} LIMIT +?3;
 
 -- Whether the row {1} is in the index outbox_messages_topic.
 -- part: unclaimed
-{1}.finished_at IS NULL AND {1}.receipt IS NULL
+{1}.finished_at IS NULL AND {1}.lease_token IS NULL
 
 -- part: first_topic
 SELECT o.topic FROM outbox_messages AS o {sorted} WHERE {unclaimed o} {1} ORDER BY o.topic, o.ordering_key IS NULL LIMIT 1
@@ -232,9 +219,6 @@ known(topic) AS (
 --   ?7   a number greater than the length of that array
 --   ?11  topic filter as JSON (see encodeFilter in package outboxstore)
 -- name: claim_topics
-WITH {patterns ?11}, {scan_given}, {lanes AND {selected}}, {due AND {selected}}, {lease AND {selected}};
-
--- name: claim_topics_indexed
 WITH RECURSIVE {patterns ?11}, {topics}, {scan_given}, {lanes AND {selected}}, due(seq, since) AS MATERIALIZED (
     SELECT d.seq, d.due_at FROM topics AS t CROSS JOIN outbox_messages AS d ON {seq d} IN (
         SELECT o.seq FROM outbox_messages AS o
@@ -256,27 +240,27 @@ SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER);
 -- their sequence numbers are returned.
 --
 -- Arguments:
---   ?1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--   ?1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 --
 -- Grouping the rows by lease token makes the argument faster to parse.
 -- name: complete_claims
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE {claimed}
 RETURNING seq;
 
 -- Selects the rows o in the argument of complete_claims whose lease token is still current.
 -- part: claimed
 {seq o} IN (SELECT s.value FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s) AND o.state = 'leased'
-  AND (+o.seq, o.receipt) IN (SELECT s.value, g.value ->> 'receipt' FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s)
+  AND (+o.seq, o.lease_token) IN (SELECT s.value, g.value ->> 'lease_token' FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s)
 
 -- Deletes leased rows whose messages have been published. The library runs it instead of
 -- complete_claims if it is configured not to keep published rows. Only rows whose lease token is
 -- still current are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   ?1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--   ?1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 DELETE FROM outbox_messages AS o
 WHERE {claimed}
@@ -295,12 +279,12 @@ SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: ?1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, unused}.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
 -- publisher and its claim must not count, and absent otherwise.
 -- name: release
 UPDATE outbox_messages AS o
-SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+SET state = 'pending', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
@@ -312,7 +296,7 @@ RETURNING seq;
 -- are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   ?1  JSON array of {seq, receipt}, where receipt is the lease token
+--   ?1  JSON array of {seq, lease_token}
 --   ?2  lease duration in microseconds
 -- name: renew
 UPDATE outbox_messages AS o
@@ -328,22 +312,22 @@ RETURNING seq;
 --     sets "held" after a publisher panic.
 --   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
 --
--- Arguments: ?1 JSON array of {seq, receipt, delay, error, held, allowed}.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, error, held, allowed}.
 -- name: reject
 UPDATE outbox_messages AS o
 SET rejections = o.rejections + 1,
     last_error = g.error,
     state = CASE WHEN o.rejections + 1 >= g.allowed THEN 'dead' WHEN g.held THEN o.state ELSE 'pending' END,
     finished_at = CASE WHEN o.rejections + 1 >= g.allowed THEN CAST(unixepoch('subsec') * 1000000 AS INTEGER) END,
-    receipt = CASE WHEN g.held AND o.rejections + 1 < g.allowed THEN o.receipt END,
+    lease_token = CASE WHEN g.held AND o.rejections + 1 < g.allowed THEN o.lease_token END,
     lease_owner = CASE WHEN g.held AND o.rejections + 1 < g.allowed THEN o.lease_owner END,
     lease_until = CASE WHEN g.held AND o.rejections + 1 < g.allowed THEN o.lease_until END,
     due_at = CASE WHEN g.delay > 0 AND NOT g.held AND o.rejections + 1 < g.allowed
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + g.delay)
                   ELSE o.due_at END
-FROM (SELECT value ->> 'seq' AS seq, value ->> 'receipt' AS receipt, value ->> 'delay' AS delay, value ->> 'error' AS error,
+FROM (SELECT value ->> 'seq' AS seq, value ->> 'lease_token' AS lease_token, value ->> 'delay' AS delay, value ->> 'error' AS error,
              value ->> 'held' AS held, value ->> 'allowed' AS allowed FROM {elements ?1} LIMIT -1) AS g
-WHERE {seq o} = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+WHERE {seq o} = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING seq;
 
 -- Deletes published or dead rows that finished longer ago than the retention, oldest first.
@@ -366,22 +350,6 @@ WHERE {seq o} IN (
 --
 -- Arguments: ?1 row limit of each subquery, so large counts are lower bounds.
 -- name: stats
-WITH free AS MATERIALIZED (
-    SELECT due_at FROM outbox_messages
-    WHERE state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT ?1
-), keyed AS MATERIALIZED (
-    SELECT state, due_at FROM outbox_messages
-    WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1
-)
-SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = 'pending'),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL LIMIT ?1))
-           + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND state IN ('forwarded', 'dead') LIMIT ?1)),
-       (SELECT max(0, CAST(unixepoch('subsec') * 1000000 - min(due_at) AS INTEGER)) FROM (
-           SELECT min(due_at) AS due_at FROM free WHERE due_at < ''
-           UNION ALL SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at < ''));
-
--- name: stats_indexed
 SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND state IN ('forwarded', 'dead') LIMIT ?1)),
        CAST({now} - {oldest_outbox} AS INTEGER);
@@ -407,16 +375,8 @@ SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'lea
 -- from partial indexes. Requests for published rows or for any state read the table in sequence
 -- order.
 -- name: list
-{page SELECT seq FROM fit WHERE ?1 = 'dead' AND state = 'dead' AND state IN ('forwarded', 'dead') AND +seq > ?2
-    UNION ALL
-    SELECT seq FROM fit WHERE ?1 = 'pending' AND state = 'pending' AND ordering_key IS NULL AND +seq > ?2
-    UNION ALL
-    SELECT seq FROM fit
-    WHERE ?1 IN ('pending', 'leased') AND state = ?1 AND state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND +seq > ?2};
-
--- name: list_indexed
 {page SELECT seq FROM (
-        SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND {selective state = ?1} AND receipt IS NULL AND state <> 'forwarded' AND seq > ?2
+        SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND {selective state = ?1} AND lease_token IS NULL AND state <> 'forwarded' AND seq > ?2
         ORDER BY seq LIMIT ?8)
     UNION ALL
     SELECT seq FROM fit WHERE ?1 = 'leased' AND {selective state = 'leased'} AND {has_key fit} AND +seq > ?2};
@@ -424,7 +384,7 @@ SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'lea
 -- The body of list. {1} selects the unclaimed and dead rows, and the running rows with an ordering key.
 -- part: page
 WITH fit AS NOT MATERIALIZED (
-    SELECT o.seq, o.state, o.ordering_key, o.receipt, o.finished_at FROM outbox_messages AS o
+    SELECT o.seq, o.state, o.ordering_key, o.lease_token, o.finished_at FROM outbox_messages AS o
     WHERE {by_index o} AND (?3 = '' OR o.topic = ?3)
       AND (?4 = '' OR o.tenant_id = ?4)
       AND (?5 = '' OR o.ordering_key = ?5)
@@ -473,5 +433,5 @@ SELECT max(version) FROM inbox_schema;
 -- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
-       occurred_at, due_at, state, attempt, rejections, lease_owner, receipt, lease_until, last_error, finished_at
+       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at
 FROM outbox_messages WHERE false;

@@ -42,10 +42,10 @@ unlikely({1}.seq = {1}.seq) AND {1}.seq
 {seq o} IN (SELECT value FROM json_each({1}))
 
 -- Restricts an UPDATE to the rows o whose lease token is still current. ?1 is a JSON array of objects g
--- with the fields seq and receipt.
+-- with the fields seq and lease_token.
 -- part: from_leases
 FROM {elements ?1} AS g
-WHERE {seq o} = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+WHERE {seq o} = g.value ->> 'seq' AND o.lease_token = g.value ->> 'lease_token' AND o.state = 'leased'
 
 -- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its

@@ -5,14 +5,6 @@
 --
 -- Arguments: ?1 JSON array of queue names.
 -- name: poll
-SELECT g.key + 1 FROM json_each(?1) AS g
-WHERE {unkeyed_due}
-   OR (SELECT count(*) = 100 OR max(CASE k.state WHEN 'accepted' THEN k.due_at <= {now} OR k.due_at >= '' OR {is_retry_queue g.value} ELSE k.lease_until < {now} END)
-       FROM (SELECT o.state, o.due_at, o.lease_until FROM inbox_stored AS o
-             WHERE o.consumer = g.value AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
-             ORDER BY o.ordering_key, o.seq LIMIT 100) AS k);
-
--- name: poll_indexed
 WITH {ranges 'accepted'}
 SELECT g.key + 1 FROM json_each(?1) AS g
 WHERE {unkeyed_due}

@@ -50,30 +50,12 @@ likelihood(state = ?3, 0.0) AND likelihood(state IN ({1}), 1.0)
 SELECT {now};
 
 -- name: delete_inbox
-WITH RECURSIVE queues(name) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
-), unhandled AS (
-    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead' AND state IN ('processed', 'dead')
-    UNION ALL
-    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
-    WHERE consumer IN (SELECT name FROM queues WHERE {is_retry_queue name})
-), {delete_inbox (idempotency_key IS NULL OR {last_segment consumer} || ' ' || idempotency_key NOT IN (
-    SELECT {last_segment u.consumer} || ' ' || u.idempotency_key FROM unhandled AS u
-    WHERE u.idempotency_key IS NOT NULL
-      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id)))};
-
--- name: delete_inbox_indexed
 WITH {delete_inbox {key_unneeded}};
-
--- name: copies_indexed
-SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
-WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
 
 -- Without the index, the store prefers list_copies, which a custom dialect can lack.
 -- name: copies
-SELECT consumer, message_id, metadata FROM inbox_stored AS u WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
+SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
+WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
 
 -- The + makes the planner use the index on failed_at instead of the primary key.
 -- name: delete_attempts
@@ -85,9 +67,6 @@ DELETE FROM inbox_schema_attempts WHERE {in_old failed_at}
 RETURNING CAST(failed_at AS INTEGER), 0;
 
 -- name: oldest_inbox
-{oldest_inbox h.idempotency_key IS NULL};
-
--- name: oldest_inbox_indexed
 {oldest_inbox {key_unneeded}};
 
 -- name: oldest_stored

@@ -32,7 +32,7 @@ INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_e
                           ordering_key, due_at, content_type, source, occurred_at)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?11, ?12, ?13, ?14)
 ON CONFLICT (consumer, message_id) DO UPDATE
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
 -- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
@@ -46,9 +46,9 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
 --   ?5  backoff in microseconds
 -- name: postpone_again
 UPDATE inbox_stored
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = ?3, rejections = ?4,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = ?3, rejections = ?4,
     due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?5
-WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
+WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
 RETURNING seq;
 
 -- Returns the ID of the first unfinished message with the given ordering key, or no row if there is
@@ -152,11 +152,11 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
 -- longer current is kept.
 --
--- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- Arguments: ?1 JSON array of {seq, lease_token}.
 -- name: retried
 DELETE FROM inbox_stored AS o
 WHERE {seq o} IN (SELECT g.value ->> 'seq' FROM json_each(?1) AS g) AND state = 'leased'
-  AND (+seq, receipt) IN (SELECT g.value ->> 'seq', g.value ->> 'receipt' FROM json_each(?1) AS g);
+  AND (+seq, lease_token) IN (SELECT g.value ->> 'seq', g.value ->> 'lease_token' FROM json_each(?1) AS g);
 
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
@@ -191,13 +191,9 @@ WHERE {seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer =
 --   ?6  sequence number after which the page starts
 --   ?7  maximum number of rows to return
 --   ?8  whether to return payloads
--- name: list_postponed
-SELECT {waiting_columns}
-FROM {owned} AS o
-WHERE o.state IN ('accepted', 'leased') AND (o.last_error IS NOT NULL OR o.own <> o.consumer) AND (?2 = '' OR o.own = ?2) AND {waiting_page};
-
+--
 -- It merges one page of each queue and state.
--- name: list_postponed_indexed
+-- name: list_postponed
 WITH RECURSIVE {queues}, states(state) AS (VALUES ('accepted'), ('leased')), page(seq) AS MATERIALIZED (
     SELECT p.value FROM queues AS q CROSS JOIN states AS s CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
         SELECT o.seq FROM {owned} AS o WHERE {selective o.consumer = q.name} AND o.state = s.state AND {failed o} AND {waiting_page}))) AS p

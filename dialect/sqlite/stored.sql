@@ -155,12 +155,10 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 -- The optional column lease_expired follows the row's other columns. If the claim has taken over an
 -- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
 -- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
--- name: claim_bounded
-WITH RECURSIVE {scan_all ?6}, {lease};
-
+--
 -- For a retry queue, ready includes the rows of the main queue, because a duplicate may block them;
 -- see or_duplicate.
--- name: claim_bounded_indexed
+-- name: claim_bounded
 WITH RECURSIVE {ranges 'accepted'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM ranges AS r CROSS JOIN inbox_stored AS o WHERE o.consumer IN (?11, {owner ?11}) AND {has_key o} AND {in_range}
 ), {scan_ready ?6}, {lease};
@@ -221,7 +219,7 @@ heads(seq, ordering_key) AS MATERIALIZED (
     WHERE bytes_before < ?10
 )
 UPDATE inbox_stored AS o
-SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
+SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, lease_token = ?2,
     lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?3,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE {seq o} IN (SELECT seq FROM picked)
@@ -242,10 +240,10 @@ SELECT EXISTS (SELECT ?1, ?2 FROM inbox_stored AS o WHERE {selective o.consumer 
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: ?1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay}.
 -- name: release
 UPDATE inbox_stored AS o
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
@@ -257,7 +255,7 @@ RETURNING seq;
 -- are affected, and their sequence numbers are returned.
 --
 -- Arguments:
---   ?1  JSON array of {seq, receipt}, where receipt is the lease token
+--   ?1  JSON array of {seq, lease_token}
 --   ?2  lease duration in microseconds
 -- name: renew
 UPDATE inbox_stored AS o
@@ -269,14 +267,14 @@ RETURNING seq;
 -- ends its lease. The row is due again after "delay" microseconds. Only rows whose lease token is
 -- still current are affected, and their sequence numbers are returned.
 --
--- Arguments: ?1 JSON array of {seq, receipt, delay, error}.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, error}.
 --
 -- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
 -- name: reject
 UPDATE inbox_stored AS o
 SET rejections = o.rejections + 1, last_error = g.value ->> 'error',
-    state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+    state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
                   ELSE o.due_at END
@@ -289,23 +287,6 @@ RETURNING seq;
 --
 -- Arguments: ?1 row limit of each subquery, so large counts are lower bounds; ?2 queue name.
 -- name: stats
-WITH free AS MATERIALIZED (
-    SELECT due_at FROM inbox_stored
-    WHERE consumer = ?2 AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT ?1
-), keyed AS MATERIALIZED (
-    SELECT state, due_at FROM inbox_stored
-    WHERE consumer = ?2 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1
-)
-SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = 'accepted'),
-       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored WHERE consumer = ?2 AND state = 'leased' AND ordering_key IS NULL LIMIT ?1))
-           + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND o.state = 'dead'
-           AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1)),
-       (SELECT max(0, CAST(unixepoch('subsec') * 1000000 - min(due_at) AS INTEGER)) FROM (
-           SELECT min(due_at) AS due_at FROM free WHERE due_at < ''
-           UNION ALL SELECT min(due_at) FROM keyed WHERE state = 'accepted' AND due_at < ''));
-
--- name: stats_indexed
 SELECT {count_inbox o.consumer = ?2 AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = ?2 AND o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND {selective o.state = 'dead'} AND {failed o}
            AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1)),

@@ -2,21 +2,13 @@
 -- documents their arguments and results.
 
 -- name: backlog
-SELECT topic, topic, {now} - min(due_at) FROM (
-    SELECT topic, due_at FROM outbox_messages AS o WHERE {by_index o} AND state = 'pending' AND ordering_key IS NULL AND due_at <= {now}
-    ORDER BY due_at, seq LIMIT ?1)
-GROUP BY topic
-UNION ALL
-{keyed_backlog};
-
--- name: backlog_indexed
 WITH RECURSIVE known(topic) AS (
     SELECT ({first_topic})
     UNION ALL
     SELECT ({first_topic AND o.topic > known.topic}) FROM known WHERE known.topic IS NOT NULL LIMIT ?1
 ), oldest(seq) AS MATERIALIZED (
     SELECT (SELECT o.seq FROM outbox_messages AS o INDEXED BY outbox_messages_topic
-            WHERE o.finished_at IS NULL AND o.receipt IS NULL AND o.topic = t.topic AND (o.ordering_key IS NULL) = n.value AND o.due_at <= {now}
+            WHERE o.finished_at IS NULL AND o.lease_token IS NULL AND o.topic = t.topic AND (o.ordering_key IS NULL) = n.value AND o.due_at <= {now}
             ORDER BY o.due_at, o.seq LIMIT 1)
     FROM known AS t CROSS JOIN json_each('[0, 1]') AS n
 )
@@ -31,7 +23,7 @@ UNION ALL
 
 -- The first topic that has an unclaimed row and meets the optional condition {1}.
 -- part: first_topic
-SELECT o.topic FROM outbox_messages AS o {sorted} WHERE o.finished_at IS NULL AND o.receipt IS NULL {1} ORDER BY o.topic, o.ordering_key IS NULL LIMIT 1
+SELECT o.topic FROM outbox_messages AS o {sorted} WHERE o.finished_at IS NULL AND o.lease_token IS NULL {1} ORDER BY o.topic, o.ordering_key IS NULL LIMIT 1
 
 -- part: keyed_backlog
 SELECT topic, head, {now} - min(due_at) FROM (

@@ -45,7 +45,7 @@ WHERE o.consumer = ?1 AND o.state = 'accepted' AND o.finished_at IS NULL AND len
 
 -- part: by_key
 FROM inbox_stored AS o INDEXED BY inbox_stored_tenant_key
-WHERE o.consumer = ?1 AND o.tenant_id = ?3 AND o.finished_at IS NULL AND o.receipt IS NULL AND length(o.tenant_id) >= 0
+WHERE o.consumer = ?1 AND o.tenant_id = ?3 AND o.finished_at IS NULL AND o.lease_token IS NULL AND length(o.tenant_id) >= 0
 
 -- Ends a query for the first unfinished row e that meets the condition {1} on its queue and ordering key.
 -- part: head
@@ -96,7 +96,7 @@ SELECT seq, ready, key, n FROM (
 ORDER BY due_at, seq;
 
 -- name: lease
-UPDATE inbox_stored AS o SET state = 'leased', attempt = attempt + 1, lease_owner = ?5, receipt = ?6, lease_until = ?7
+UPDATE inbox_stored AS o SET state = 'leased', attempt = attempt + 1, lease_owner = ?5, lease_token = ?6, lease_until = ?7
 WHERE {listed ?3} AND +consumer = ?1 AND +state = ?4 AND coalesce(lease_until, due_at) <= ?2
 RETURNING NULL, seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
           occurred_at, due_at, attempt, rejections, lease_until;

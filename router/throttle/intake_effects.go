@@ -7,7 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // This file keeps the other effects of an intake's handler, such as its writes and returned messages, from
@@ -37,7 +37,7 @@ func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() erro
 	)
 	countBefore := func() {
 		// A leased handler has no transaction. It runs at least once, so its own transactions can repeat anyway.
-		if optional.InTransaction(ctx, t.store.UnitOfWork()) {
+		if sqlrun.InTransaction(ctx, t.store.UnitOfWork()) {
 			counted = true
 			before, beforeErr = intakes.CountWrites(ctx)
 		}
@@ -88,7 +88,7 @@ func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome
 
 	// The target has skipped the message. Its stored message is from an earlier run, which may have had no effects,
 	// and so may lack the flag.
-	if in.Retained && optional.InTransaction(ctx, t.store.UnitOfWork()) {
+	if in.Retained && sqlrun.InTransaction(ctx, t.store.UnitOfWork()) {
 		return intakes.Retain(ctx, t.opts.Target, id, in)
 	}
 

@@ -86,7 +86,7 @@ func (d *markedDB) insert(consumer, id string, n int, columns string) {
 }
 
 func (d *markedDB) finish(condition string) {
-	d.exec(`UPDATE inbox_stored SET state = 'processed', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+	d.exec(`UPDATE inbox_stored SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
 		WHERE state = 'leased' AND %s`, condition)
 }
 
@@ -169,7 +169,7 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 				cfg := Config{Consumer: consumer, Total: rule, PerTenant: func(string) Rule { return rule }}
 				search := searchBudget{tenants: 8, keys: 8, emptyReads: 8}
 				d.insert(consumer, "old", history, c.rows)
-				d.exec(`UPDATE inbox_stored SET state = 'leased', receipt = '', lease_owner = '', lease_until = now() WHERE consumer = '%s'`, consumer)
+				d.exec(`UPDATE inbox_stored SET state = 'leased', lease_token = '', lease_owner = '', lease_until = now() WHERE consumer = '%s'`, consumer)
 				d.finish("true")
 
 				d.exec(`DO $$ DECLARE t tid; r tid; BEGIN

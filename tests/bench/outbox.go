@@ -83,15 +83,15 @@ func untilDone(t *T, run func(context.Context) error, done <-chan struct{}) (pub
 // nor locked would be published twice.
 const (
 	handClaim = `
-		UPDATE outbox_messages SET state = 'leased', attempt = attempt + 1, lease_owner = 'loop', receipt = $2, lease_until = now() + interval '1 minute'
+		UPDATE outbox_messages SET state = 'leased', attempt = attempt + 1, lease_owner = 'loop', lease_token = $2, lease_until = now() + interval '1 minute'
 		WHERE seq = ANY (ARRAY(
 			SELECT seq FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= now()
 			ORDER BY due_at, seq LIMIT $1 FOR UPDATE SKIP LOCKED))
 		RETURNING seq, topic, message_id, payload, metadata`
-	handDelete = `DELETE FROM outbox_messages WHERE seq = ANY ($1) AND receipt = $2 AND state = 'leased'`
+	handDelete = `DELETE FROM outbox_messages WHERE seq = ANY ($1) AND lease_token = $2 AND state = 'leased'`
 	handKeep   = `
-		UPDATE outbox_messages SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
-		WHERE seq = ANY ($1) AND receipt = $2 AND state = 'leased'`
+		UPDATE outbox_messages SET state = 'forwarded', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
+		WHERE seq = ANY ($1) AND lease_token = $2 AND state = 'leased'`
 )
 
 // handRow is an outbox row claimed by handLoop.

@@ -19,9 +19,9 @@ const endingByRow = `
 -- name: complete
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
-    receipt = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+WHERE o.seq = g.value ->> 'seq' AND o.lease_token = g.value ->> 'lease_token' AND o.state = 'leased'
 RETURNING seq;
 
 -- name: remove

@@ -144,7 +144,7 @@ func givenUpMessagesGetTheirOwnErrors(t *testing.T, b *storedBench) {
 	b.expireLeases(t)
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET last_error = 'card declined' WHERE message_id = 'failed'`))
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored
-		SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = ''
+		SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = ''
 		WHERE message_id = 'waiting'`))
 
 	require.Equal(t, len(seqs), b.giveUp(t, seqs...))

@@ -94,7 +94,7 @@ func staleLeasedHandlerSendsNothing(t *testing.T, b *storedBench) {
 		// These statements simulate the other process.
 		b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_messages SET state = 'p'`))
 		b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored
-			SET state = 'processed', finished_at = due_at, receipt = NULL, lease_owner = NULL, lease_until = NULL`))
+			SET state = 'processed', finished_at = due_at, lease_token = NULL, lease_owner = NULL, lease_until = NULL`))
 
 		return nil, outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "out", nil))
 	})

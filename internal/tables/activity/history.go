@@ -35,7 +35,7 @@ const (
 
 // History stores the errors of failed attempts in one box, and purges that box's errors and counts.
 type History struct {
-	box              optional.Box
+	box              storage.Box
 	attempts, counts *optional.Feature         // the tables of errors and of message counts
 	purgeSQL         *sqlrun.Runner            // runs deleteAttempts and deleteCounts
 	pace             *purge.Pacer              // spaces the chunks of a purge, where the database needs that
@@ -50,7 +50,7 @@ type History struct {
 }
 
 // NewHistory returns the history of box. It does not query the database.
-func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
+func NewHistory(work *uow.UnitOfWork, box storage.Box) *History {
 	attempts := optional.New(work, "attempts.sql")
 	purgeSQL := sqlrun.New(work, purge.File)
 

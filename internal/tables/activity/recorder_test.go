@@ -17,7 +17,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -57,7 +57,7 @@ func (f *faulty) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error
 }
 
 func (f *faulty) total(t *testing.T, name string) (total Counts) {
-	all, err := NewCountsTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context(), optional.Inbox, Hour)
+	all, err := NewCountsTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context(), storage.Inbox, Hour)
 	require.NoError(t, err)
 	for _, counts := range all[name].Periods {
 		total = total.Plus(counts)

@@ -30,12 +30,12 @@ func NewCountsTable(work *uow.UnitOfWork) *CountsTable {
 // It sends the age of the counts instead of a time, so that only the database's clock selects the rows.
 func (t *CountsTable) add(ctx context.Context, snapshots map[string]countsSnapshot) error {
 	type entry struct {
-		Box       optional.Box `json:"box"`
-		Name      string       `json:"name"`
-		Processed int64        `json:"processed"`
-		Failed    int64        `json:"failed"`
-		Dead      int64        `json:"dead"`
-		Age       int64        `json:"age"` // microseconds since the counts were taken
+		Box       storage.Box `json:"box"`
+		Name      string      `json:"name"`
+		Processed int64       `json:"processed"`
+		Failed    int64       `json:"failed"`
+		Dead      int64       `json:"dead"`
+		Age       int64       `json:"age"` // microseconds since the counts were taken
 	}
 
 	entries := make([]entry, 0, len(snapshots))
@@ -76,7 +76,7 @@ type Series struct {
 
 // Read returns the series of every name that has ever been active in box. The name of the outbox is
 // empty.
-func (t *CountsTable) Read(ctx context.Context, box optional.Box, r Range) (map[string]Series, error) {
+func (t *CountsTable) Read(ctx context.Context, box storage.Box, r Range) (map[string]Series, error) {
 	// The statement returns two kinds of rows: the counts of one period, and for each name one row with
 	// only the time of its last activity.
 	type row struct {

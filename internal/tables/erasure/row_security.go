@@ -7,7 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -48,6 +48,6 @@ func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 // not fail a completed erasure. findRowSecurity therefore ignores errors. If possible, it also stays out of the
 // caller's transaction, which a failed query would abort.
 func findRowSecurity(ctx context.Context, work *uow.UnitOfWork) rowsecurity.Finding {
-	active, _ := backend.Of(work).RowSecurity(optional.DetachIfPossible(ctx, work))
+	active, _ := backend.Of(work).RowSecurity(sqlrun.DetachIfPossible(ctx, work))
 	return active
 }

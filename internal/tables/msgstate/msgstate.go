@@ -38,13 +38,13 @@ func FromColumn(stored string) inbox.State {
 
 // A Reader finds out why due messages of the inbox or the outbox are not claimed.
 type Reader struct {
-	box     optional.Box
+	box     storage.Box
 	feature *optional.Feature
 	pauses  *pauses.Table
 }
 
 // NewReader returns a Reader for box. It does not query the database.
-func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
+func NewReader(work *uow.UnitOfWork, box storage.Box) *Reader {
 	return &Reader{
 		box:     box,
 		feature: optional.New(work, "state.sql"),

@@ -15,7 +15,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -103,12 +102,12 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	switch {
 	case db.HasSharedReadTx(ctx):
 		return f.recordAvailability(run(ctx))
-	case InTransaction(ctx, f.work):
+	case sqlrun.InTransaction(ctx, f.work):
 		return f.recordAvailability(f.work.Do(ctx, db.WithoutScansThenRestore(run))) // options do not apply to a savepoint
 	}
 
 	opts = append([]uow.Option{uow.Retry(sqlrun.MaxTxRetries)}, opts...)
-	return f.recordAvailability(f.work.Do(JoinOrDetach(ctx, f.work), db.WithoutScans(run), opts...))
+	return f.recordAvailability(f.work.Do(sqlrun.JoinOrDetach(ctx, f.work), db.WithoutScans(run), opts...))
 }
 
 // Exec runs one statement with [Feature.Do].
@@ -169,7 +168,7 @@ func query[T any](
 	// Three cases need Do. A large table needs the planner settings, which only a transaction can change. A read in the
 	// caller's transaction needs a savepoint. An unavailable feature must check its tables first.
 	needsSettings := !small && db.HasPlannerSettings()
-	if needsSettings || InTransaction(ctx, f.work) || f.unavailable.Load() {
+	if needsSettings || sqlrun.InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = readInTx()
 	} else {
 		// Read in one round trip, without a transaction. If the driver cannot do that, or the error is retryable,
@@ -233,7 +232,7 @@ func (f *Feature) recordAvailability(err error) error {
 		return err
 	}
 
-	if isMissingTable(f.work, err) || IsPermissionDenied(err) {
+	if isMissingTable(f.work, err) || dberror.IsPermissionDenied(err) {
 		f.unavailable.Store(true)
 		return unavailableError{error: fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
@@ -253,20 +252,6 @@ func isMissingTable(work *uow.UnitOfWork, err error) bool {
 	}
 
 	return strings.Contains(err.Error(), "no such table") // SQLite's drivers have no common error type
-}
-
-// IsPermissionDenied reports whether the server refused a statement for lack of a privilege.
-func IsPermissionDenied(err error) bool {
-	const (
-		insufficientPrivilege = "42501" // PostgreSQL
-		tableDenied           = 1142    // MySQL
-		columnDenied          = 1143    // MySQL
-	)
-
-	if number := dberror.MySQLNumber(err); number != 0 {
-		return number == tableDenied || number == columnDenied
-	}
-	return introspect.CodeOf(err).SQLState == insufficientPrivilege
 }
 
 // IgnoreUnsupported returns nil if err reports that a [Feature] lacks its table, privileges or SQL file, and

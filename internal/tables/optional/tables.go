@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -76,7 +77,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		return nil
 	}
 
-	if IsPermissionDenied(err) || isMissingTable(work, err) {
+	if dberror.IsPermissionDenied(err) || isMissingTable(work, err) {
 		return unavailableError{error: err}
 	}
 

@@ -33,7 +33,7 @@ type Table struct {
 }
 
 // NewTable returns the pauses of box. It does not query the database.
-func NewTable(work *uow.UnitOfWork, box optional.Box) *Table {
+func NewTable(work *uow.UnitOfWork, box storage.Box) *Table {
 	return &Table{
 		withEnds:    optional.New(work, "pause_ends.sql"),
 		withoutEnds: optional.New(work, "pause.sql"),

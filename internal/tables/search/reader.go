@@ -10,7 +10,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -56,7 +55,7 @@ type Reader struct {
 }
 
 // NewReader returns a reader. It does not query the database.
-func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
+func NewReader(work *uow.UnitOfWork, box storage.Box) *Reader {
 	return &Reader{db: sqlrun.New(work, "search.sql"), box: string(box)}
 }
 

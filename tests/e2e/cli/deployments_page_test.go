@@ -283,9 +283,9 @@ func TestAutoscalersQueryCountsUnfinishedMessages(t *testing.T) {
 		want   int
 	}{
 		{`ordering_key = 'account-1'`, 4},
-		{`state = 'leased', receipt = 'r', lease_owner = 'o', lease_until = now()`, 4},
+		{`state = 'leased', lease_token = 'r', lease_owner = 'o', lease_until = now()`, 4},
 		{`ordering_key = NULL`, 4},
-		{`state = 'dead', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = 'failed', finished_at = now()`, 2},
+		{`state = 'dead', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = 'failed', finished_at = now()`, 2},
 	} {
 		for _, table := range []string{"inbox_stored", "outbox_messages"} {
 			d.exec(`UPDATE ` + table + ` SET ` + step.change + ` WHERE message_id = 'due'`)

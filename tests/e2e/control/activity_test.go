@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -31,7 +31,7 @@ import (
 
 func init() { activity.StopTimeout = 20 * time.Second }
 
-func activityTotals(t *testing.T, s stores, box optional.Box, r activity.Range) map[string]activity.Counts {
+func activityTotals(t *testing.T, s stores, box storage.Box, r activity.Range) map[string]activity.Counts {
 	all, err := activity.NewCountsTable(s.work).Read(t.Context(), box, r)
 	require.NoError(t, err)
 
@@ -137,8 +137,8 @@ func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 		stop()
 
 		want := map[string]activity.Counts{"plain": {4, 1, 2}, "shared": {3, 1, 1}, "leased": {3, 1, 1}, "batch": {3, 1, 1}}
-		require.Equal(t, want, activityTotals(t, s, optional.Inbox, activity.Hour))
-		require.Equal(t, want, activityTotals(t, s, optional.Inbox, activity.Day))
+		require.Equal(t, want, activityTotals(t, s, storage.Inbox, activity.Hour))
+		require.Equal(t, want, activityTotals(t, s, storage.Inbox, activity.Day))
 		require.Len(t, attemptTexts(t, in, "plain", "undecodable"), 1)
 	})
 }
@@ -160,7 +160,7 @@ func TestE10_ChainIsCountedWhileObserved(t *testing.T) {
 		stop()
 
 		stopObserving()
-		require.Equal(t, map[string]activity.Counts{"billing": {1, 1, 1}}, activityTotals(t, s, optional.Inbox, activity.Hour))
+		require.Equal(t, map[string]activity.Counts{"billing": {1, 1, 1}}, activityTotals(t, s, storage.Inbox, activity.Hour))
 	}, "sqlite")
 }
 
@@ -190,8 +190,8 @@ func TestE10_ForwarderIsCounted(t *testing.T) {
 		cancel()
 
 		require.NoError(t, <-done)
-		require.Equal(t, map[string]activity.Counts{"": {2, 1, 1}}, activityTotals(t, s, optional.Outbox, activity.Hour))
-		require.Empty(t, activityTotals(t, s, optional.Inbox, activity.Hour))
+		require.Equal(t, map[string]activity.Counts{"": {2, 1, 1}}, activityTotals(t, s, storage.Outbox, activity.Hour))
+		require.Empty(t, activityTotals(t, s, storage.Inbox, activity.Hour))
 	})
 }
 
@@ -215,7 +215,7 @@ func TestE10_ReplicasAddUp(t *testing.T) {
 		}
 
 		running.Wait()
-		require.Equal(t, want, activityTotals(t, s, optional.Inbox, activity.Hour))
+		require.Equal(t, want, activityTotals(t, s, storage.Inbox, activity.Hour))
 	})
 }
 
@@ -254,9 +254,9 @@ func TestE10_PurgeKeepsTheLastActivity(t *testing.T) {
 		require.NoError(t, err)
 		historyAwait(t, s, 2*(1+2+1), `SELECT count(*) FROM inbox_schema_activity`)
 
-		require.Equal(t, map[string]activity.Counts{"idle": {}, "busy": {1, 0, 0}}, activityTotals(t, s, optional.Inbox, activity.Day))
+		require.Equal(t, map[string]activity.Counts{"idle": {}, "busy": {1, 0, 0}}, activityTotals(t, s, storage.Inbox, activity.Day))
 
-		all, err := activity.NewCountsTable(s.work).Read(t.Context(), optional.Inbox, activity.Hour)
+		all, err := activity.NewCountsTable(s.work).Read(t.Context(), storage.Inbox, activity.Hour)
 		require.NoError(t, err)
 		require.WithinDuration(t, time.Now().Add(-8*24*time.Hour), all["idle"].LastActive, time.Hour)
 	})

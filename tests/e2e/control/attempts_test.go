@@ -181,7 +181,7 @@ func TestE10_NoAttemptAfterALostLease(t *testing.T) {
 		}
 
 		fail("held")
-		_, err = s.db.Exec(`UPDATE inbox_stored SET receipt = 'another'`)
+		_, err = s.db.Exec(`UPDATE inbox_stored SET lease_token = 'another'`)
 		require.NoError(t, err)
 		fail("lost")
 

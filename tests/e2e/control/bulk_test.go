@@ -136,7 +136,7 @@ func (f bulkFixture) addRandom(random *rand.Rand, n int) {
 		case event == 17: // blocked, in the format of another program
 			f.exec("UPDATE inbox_stored SET last_error = NULL, metadata = '" + pick("{}", "not JSON") + "'" + row)
 		default: // running, or abandoned
-			f.exec("UPDATE inbox_stored SET state = 'leased', receipt = 'r', lease_owner = 'o', lease_until = " +
+			f.exec("UPDATE inbox_stored SET state = 'leased', lease_token = 'r', lease_owner = 'o', lease_until = " +
 				pick("due_at", "(SELECT min(first_failed_at) FROM inbox_failures)") + row + " AND message_id LIKE '%1' AND consumer LIKE '%)' AND rejections > 0 AND attempt = 0")
 		}
 	}
@@ -161,7 +161,7 @@ func TestB7_PageHasTheResultOfItsSingleMessages(t *testing.T) {
 				require.Positive(t, changed)
 
 				states = append(states, []string{fmt.Sprint(changed)},
-					f.lines(`SELECT consumer, message_id, state, tenant_id, idempotency_key, ordering_key, metadata, last_error, attempt, rejections, receipt FROM inbox_stored ORDER BY seq`),
+					f.lines(`SELECT consumer, message_id, state, tenant_id, idempotency_key, ordering_key, metadata, last_error, attempt, rejections, lease_token FROM inbox_stored ORDER BY seq`),
 					f.lines(`SELECT consumer, message_id, state, tenant_id, idempotency_key FROM inbox_messages ORDER BY consumer, message_id`),
 					f.lines(`SELECT consumer, message_id, attempts FROM inbox_failures ORDER BY consumer, message_id`))
 			}

@@ -164,7 +164,7 @@ func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
 			l := f.claimUnstarted(fence)
 			args := []any{l.Seq, l.Receipt}
 			if fence == "fence" {
-				args = []any{fmt.Sprintf(`[{"seq": %d, "receipt": %q}]`, l.Seq, l.Receipt)}
+				args = []any{fmt.Sprintf(`[{"seq": %d, "lease_token": %q}]`, l.Seq, l.Receipt)}
 			}
 
 			require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {

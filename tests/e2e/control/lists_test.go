@@ -262,7 +262,7 @@ func TestB8_FindByKeySearchesTheWholeRetryQueue(t *testing.T) {
 		listsExec(t, s, `INSERT INTO inbox_stored (consumer, topic, message_id, idempotency_key, ordering_key, payload, metadata, rejections)
 			SELECT 'billing (waits for its next try)', 'orders', id, id, CASE WHEN id = 'ordered' THEN 'k' END, '', '{}', 1
 			FROM unnest(ARRAY['free', 'ordered', 'leased']) AS id`,
-			`UPDATE inbox_stored SET state = 'leased', receipt = 'r', lease_owner = 'o', lease_until = now() WHERE message_id = 'leased'`)
+			`UPDATE inbox_stored SET state = 'leased', lease_token = 'r', lease_owner = 'o', lease_until = now() WHERE message_id = 'leased'`)
 
 		for _, key := range []string{"free", "ordered", "leased"} {
 			found, err := inboxstore.New(s.work).Find(t.Context(), inbox.Lookup{IdempotencyKey: key})

@@ -126,7 +126,7 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 		}
 		if k.state == "leased" {
 			row["lease_owner"] = "'other'"
-			row["receipt"] = "'token'"
+			row["lease_token"] = "'token'"
 			row["lease_until"] = f.time(k.leaseEnd)
 		}
 

@@ -39,7 +39,7 @@ var bulkOperations = []operation{
 		var seqs []int64
 		for range 3 {
 			seq := must(f.in.AcceptOwn(ctx, f.accepted()))[0].Seq
-			f.exec(fmt.Sprintf("UPDATE inbox_stored SET state = 'leased', receipt = 'r', lease_owner = 'crashed', lease_until = %s WHERE seq = %d",
+			f.exec(fmt.Sprintf("UPDATE inbox_stored SET state = 'leased', lease_token = 'r', lease_owner = 'crashed', lease_until = %s WHERE seq = %d",
 				f.time("-60"), seq))
 			seqs = append(seqs, seq)
 		}

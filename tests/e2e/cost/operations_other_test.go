@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -49,8 +50,8 @@ var otherOperations = []operation{
 	}},
 	{"activity", func(ctx context.Context, f *fixture) {
 		f.statement(ctx, "activity.sql add", fmt.Sprintf(`[{"box": "inbox", "name": %q, "processed": 1, "failed": 0, "dead": 0, "age": 0}]`, subject.consumer))
-		must(activity.NewCountsTable(f.work).Read(ctx, optional.Inbox, activity.Hour))
-		must(activity.NewCountsTable(f.work).Read(ctx, optional.Inbox, activity.Day))
+		must(activity.NewCountsTable(f.work).Read(ctx, storage.Inbox, activity.Hour))
+		must(activity.NewCountsTable(f.work).Read(ctx, storage.Inbox, activity.Day))
 	}},
 	{"heartbeat", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
 		id := f.id()
@@ -63,7 +64,7 @@ var otherOperations = []operation{
 			f.statement(ctx, "expiries.sql "+name, "[-1, -2]")
 		}
 		f.statement(ctx, "failures.sql failing_errors", "", "", "", 0, outboxstore.FailuresRead) // runs without migration 8
-		f.statement(ctx, "expiries.sql back_off", fmt.Sprintf(`[{"seq": %d, "receipt": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
+		f.statement(ctx, "expiries.sql back_off", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name := f.id()

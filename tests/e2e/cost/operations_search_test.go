@@ -6,8 +6,8 @@ import (
 	"math"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // searchOperations are the steps of a search by payload. Package search_test checks whole requests.
@@ -17,7 +17,7 @@ var searchOperations = []operation{
 }
 
 // searchPages reads both ends of a table, so that a scan in either direction cannot end early.
-func searchPages(box optional.Box, table string) func(context.Context, *fixture) {
+func searchPages(box storage.Box, table string) func(context.Context, *fixture) {
 	return func(ctx context.Context, f *fixture) {
 		var first int64
 		check(f.db.QueryRow("SELECT coalesce(min(seq), 0) FROM " + table).Scan(&first))

@@ -57,7 +57,7 @@ func completeWith(statements ...string) func(context.Context, *fixture) {
 		for _, statement := range statements {
 			rolledBack(ctx, f, func(ctx context.Context) {
 				conn := must(backend.Of(f.work).StoreConn(ctx))
-				must(conn.Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, receipt, lease_owner, lease_until)
+				must(conn.Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, lease_token, lease_owner, lease_until)
 					VALUES (-1, 'leased', 'leased', '', '{}', now(), 'leased', 'token', 'test', now())`))
 
 				query := out.Text(statement)
@@ -65,7 +65,7 @@ func completeWith(statements ...string) func(context.Context, *fixture) {
 				if large {
 					query += "\n/* " + f.completionLabel + " */"
 				}
-				if must(conn.Exec(ctx, query, `[{"seq": -1, "receipt": "token"}]`)) == 0 && large {
+				if must(conn.Exec(ctx, query, `[{"seq": -1, "lease_token": "token"}]`)) == 0 && large {
 					f.completionLabel = f.id()
 				}
 			})

@@ -149,7 +149,7 @@ func (s *intakeSystem) crash(intakeStep) error {
 		r.crashes++
 	}
 
-	return s.restartWith("state = 'leased', attempt = attempt + 1, lease_owner = 'crashed', receipt = '00000000-0000-0000-0000-000000000000', lease_until = ?")
+	return s.restartWith("state = 'leased', attempt = attempt + 1, lease_owner = 'crashed', lease_token = '00000000-0000-0000-0000-000000000000', lease_until = ?")
 }
 
 func (s *intakeSystem) crashLoop(step intakeStep) error {

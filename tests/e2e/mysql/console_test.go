@@ -367,7 +367,7 @@ func TestE1_PageLooksBehindOtherMessages(t *testing.T) {
 			{"accepted", "pending", earlier + " + i", "NULL", "NULL"}, {"accepted", "pending", later, "NULL", "NULL"}, {"leased", "leased", earlier + " + i", "NULL", "1"},
 			{"processed", "forwarded", earlier, earlier + " - i", "NULL"}, {"dead", "dead", earlier, earlier + " - i", "NULL"},
 		} {
-			const columns = `topic, message_id, payload, metadata, state, last_error, due_at, finished_at, lease_owner, receipt, lease_until, seq`
+			const columns = `topic, message_id, payload, metadata, state, last_error, due_at, finished_at, lease_owner, lease_token, lease_until, seq`
 			values := fmt.Sprintf(`%s, 'x', '{}', '%%s', 'no rate', %s, %s, %s, %s, %s, %d - i FROM %s`, row, kind.due, kind.finished, kind.lease, kind.lease, kind.lease, (at+1)*n+1, numbers(n))
 			p.change(t, `INSERT INTO inbox_stored (consumer, `+columns+`) SELECT 'billing', `+fmt.Sprintf(values, kind.inbox),
 				`INSERT INTO outbox_messages (`+columns+`) SELECT `+fmt.Sprintf(values, kind.outbox))

@@ -122,7 +122,7 @@ func (q *keyedQueue) insertFinished(id string, n int) {
 
 // finish finishes the rows that meet the SQL condition.
 func (q *keyedQueue) finish(condition string) {
-	_, err := q.db.Exec(fmt.Sprintf(`UPDATE %s SET state = '%s', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+	_, err := q.db.Exec(fmt.Sprintf(`UPDATE %s SET state = '%s', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
 		WHERE %s`, q.table, q.finished, condition))
 	require.NoError(q.t, err)
 }
@@ -281,7 +281,7 @@ func TestC3_WakeUpFindsRowsBelowTheKeyMark(t *testing.T) {
 func TestC3_KeyMarkIncludesTheBacklogOfABusyKey(t *testing.T) {
 	eachKeyedQueue(t, func(t *testing.T, q *keyedQueue) {
 		q.insert(q.db, "busy", "'busy'", 3)
-		_, err := q.db.Exec(`UPDATE ` + q.table + ` SET state = 'leased', receipt = 'r', lease_owner = 'other', lease_until = now() + interval '1 hour'
+		_, err := q.db.Exec(`UPDATE ` + q.table + ` SET state = 'leased', lease_token = 'r', lease_owner = 'other', lease_until = now() + interval '1 hour'
 			WHERE message_id = 'busy1'`)
 		require.NoError(t, err)
 		q.advance("old", "'key'", 300)

@@ -23,7 +23,7 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 		SELECT 'billing', '', i, '', '{}', 'processed', CASE WHEN i % 2 = 0 THEN 'epoch' ELSE now() - interval '2 days' END FROM generate_series(1, 20000) AS i;
 		INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, now() FROM inbox_stored;
 		INSERT INTO inbox_messages (consumer, message_id) SELECT consumer, message_id FROM inbox_stored;
-		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until)
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, lease_token, lease_until)
 		SELECT 'billing', '', 'claimed ' || i, '', '{}', 'leased', 'host (claimed)', 'r', now() FROM generate_series(1, 2000) AS i`)
 	require.NoError(t, err)
 

@@ -149,7 +149,7 @@ func TestA15_TakeoverCancelsStoredHandler(t *testing.T) {
 				ctx := a.startLeased(func() { a.storeAs(kind, msg("a")) }, nil)
 
 				for _, table := range []string{"inbox_stored", "inbox_messages"} {
-					_, err := a.db.Exec("UPDATE " + table + " SET receipt = 'other' WHERE receipt IS NOT NULL")
+					_, err := a.db.Exec("UPDATE " + table + " SET lease_token = 'other' WHERE lease_token IS NOT NULL")
 					require.NoError(t, err)
 				}
 

@@ -218,7 +218,7 @@ func TestB4_LostLeaseIsReported(t *testing.T) {
 
 		l.start(before(func(*message.Message) error { waiting.Add(1); <-released; return nil }))
 		testutil.EventuallyEqual(l.t, "both deliveries", 2, waiting.Load, beforeDeadline)
-		_, err := l.db.ExecContext(t.Context(), "UPDATE inbox_stored SET receipt = 'taken over'")
+		_, err := l.db.ExecContext(t.Context(), "UPDATE inbox_stored SET lease_token = 'taken over'")
 		require.NoError(t, err)
 
 		l.await("a report for each queue", func() bool {

@@ -88,7 +88,7 @@ func TestA15_LostLeasesAreReportedWithoutTheRetryQueue(t *testing.T) {
 					require.False(t, b.acked(b.push(msg("a"))))
 					b.push(msg("a"))
 				} else {
-					runs = a.loseLeases("UPDATE inbox_stored SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL")
+					runs = a.loseLeases("UPDATE inbox_stored SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL")
 					a.start()
 					a.accept(msg("a"))
 				}

@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -58,7 +58,7 @@ func checkReader(t *testing.T, b *box, count int) {
 	}
 
 	var got []int64
-	for m, err := range search.NewReader(uow.New(b.Beginner, b.Dialect), optional.Box(b.name)).Messages(t.Context(), seqs) {
+	for m, err := range search.NewReader(uow.New(b.Beginner, b.Dialect), storage.Box(b.name)).Messages(t.Context(), seqs) {
 		require.NoError(t, err)
 		got = append(got, m.Seq)
 

@@ -205,7 +205,7 @@ func (c claim) arguments(d database, table string, limits claimLimits) args {
 
 // newlyLeased returns the IDs of the rows that a claim of this transaction has leased.
 func (tx transaction) newlyLeased(table string) []string {
-	return tx.column("SELECT message_id FROM " + table + " WHERE receipt = 'new'")
+	return tx.column("SELECT message_id FROM " + table + " WHERE lease_token = 'new'")
 }
 
 // check runs every variant of the claim statement.

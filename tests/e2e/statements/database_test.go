@@ -169,7 +169,7 @@ func (d database) messageColumns(r row) columnValues {
 		"message_id":      r.id,
 		"tenant_id":       r.tenant,
 		"idempotency_key": nullUnless(r.key != "", r.key),
-		"receipt":         nullUnless(r.leased(), "token"),
+		"lease_token":     nullUnless(r.leased(), "token"),
 		"lease_until":     nullUnless(r.leased(), d.time(r.until)),
 	}
 }

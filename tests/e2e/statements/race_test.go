@@ -104,7 +104,7 @@ func (d database) requireRecheck(t *testing.T, rows []row, claim statement, name
 	}{
 		{set: "topic = 'x'", staysFree: true},
 		{set: "due_at = " + later},
-		{set: "state = 'leased', attempt = 1, lease_owner = 'other', receipt = 'token', lease_until = " + later},
+		{set: "state = 'leased', attempt = 1, lease_owner = 'other', lease_token = 'token', lease_until = " + later},
 	}
 
 	for _, change := range changes {

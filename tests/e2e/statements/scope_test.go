@@ -166,13 +166,13 @@ func scopeCases(rows []row) []scopeCase {
 
 	// Only the first lease is current. The row of the second has the token of the first.
 	leases := func(queue string) string {
-		const lease = `{"seq":%[1]d,"seqs":[%[1]d],"receipt":%q,"delay":0,"error":"failed","allowed":9,"held":false}`
+		const lease = `{"seq":%[1]d,"seqs":[%[1]d],"lease_token":%q,"delay":0,"error":"failed","allowed":9,"held":false}`
 		current := fmt.Sprintf(lease, seq(queue, "running"), "token")
 		stale := fmt.Sprintf(lease, seq(queue, "twin"), "stale")
 		return "[" + current + "," + stale + "]"
 	}
 	singleLease := func(token string) string {
-		return fmt.Sprintf(`[{"seqs":[%d],"receipt":%q}]`, seq(outboxQueue, "running"), token)
+		return fmt.Sprintf(`[{"seqs":[%d],"lease_token":%q}]`, seq(outboxQueue, "running"), token)
 	}
 
 	running := seq("c", "running")
@@ -491,7 +491,7 @@ func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
 		for _, c := range cases {
 			d.subtest(t, c.statement, func(tx transaction) {
 				r := rows[c.row]
-				const leases = `[{"seq":%d,"receipt":"token","error":"failed","delay":%d,"allowed":%d,"held":%t}]`
+				const leases = `[{"seq":%d,"lease_token":"token","error":"failed","delay":%d,"allowed":%d,"held":%t}]`
 
 				tx.run(c.statement, args{"leases": fmt.Sprintf(leases, r.seq, c.delay, c.allowed, c.held)})
 

@@ -57,7 +57,7 @@ func TestA15_TakeoverCancelsThrottledHandler(t *testing.T) {
 		})
 
 		s.awaitStarts(1)
-		s.exec("UPDATE shop_stored SET receipt = 'other'")
+		s.exec("UPDATE shop_stored SET lease_token = 'other'")
 		require.Contains(s.t, s.awaitStarts(2)[1], "lease on the message was lost")
 	})
 }

@@ -61,7 +61,7 @@ CREATE FUNCTION log_lease() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 	RETURN NULL;
 END $$;
 CREATE TRIGGER log_lease AFTER UPDATE ON inbox_stored FOR EACH ROW
-WHEN (NEW.consumer = 'charge' AND NEW.state = 'leased' AND NEW.receipt IS DISTINCT FROM OLD.receipt) EXECUTE FUNCTION log_lease()`
+WHEN (NEW.consumer = 'charge' AND NEW.state = 'leased' AND NEW.lease_token IS DISTINCT FROM OLD.lease_token) EXECUTE FUNCTION log_lease()`
 
 func TestB18_LimitsHoldAcrossProcessesAndFaults(t *testing.T) {
 	testutil.Extended(t)

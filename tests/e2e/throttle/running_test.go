@@ -79,7 +79,7 @@ func TestB18_TransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
 func TestB18_ExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		s.accept(envelopes("a", "k", "a", 5), envelopes("b", "", "b", 5))
-		s.exec("UPDATE shop_stored SET state = 'leased', attempt = 2, receipt = 'lost', lease_owner = 'crashed (claimed)', lease_until = due_at")
+		s.exec("UPDATE shop_stored SET state = 'leased', attempt = 2, lease_token = 'lost', lease_owner = 'crashed (claimed)', lease_until = due_at")
 		s.replica(router.Config{}, router.Leased, throttle.Config{Total: throttle.Rule{Running: 1, Starts: 1, Per: time.Hour, Burst: 3}}, s.record)
 		s.awaitLimit("rate")
 		require.Equal(t, []string{"a0", "b0", "a1"}, s.awaitStarts(3))
@@ -117,7 +117,7 @@ func TestB18_RetryBlocksItsKeyAndHoldsASlot(t *testing.T) {
 		require.NoError(t, h.Advance(0))
 		require.Equal(t, []string{"free0"}, s.started(), "a retry blocks its key during its backoff")
 
-		s.exec("UPDATE shop_stored SET state = 'leased', receipt = 'r', lease_owner = 'other', lease_until = due_at WHERE message_id = 'old'")
+		s.exec("UPDATE shop_stored SET state = 'leased', lease_token = 'r', lease_owner = 'other', lease_until = due_at WHERE message_id = 'old'")
 		s.accept(envelopes("", "", "new", 1))
 		require.NoError(t, h.Advance(0))
 		require.Equal(t, []string{"free0"}, s.started(), "a running retry holds the only slot")

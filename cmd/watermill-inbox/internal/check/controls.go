@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 )
 
 // This file checks the optional tables. A service runs without any of them, so a problem is only a warning.
@@ -217,7 +217,7 @@ func absentOptionalTables(ctx context.Context, db *database.DB) (absent []string
 		switch {
 		case !exists, db.Dialect.Classify(err) == dialect.Missing:
 			absent = append(absent, table.name)
-		case optional.IsPermissionDenied(err):
+		case dberror.IsPermissionDenied(err):
 			// The table may exist. The caller reports the missing privilege.
 		case err != nil:
 			return nil, err

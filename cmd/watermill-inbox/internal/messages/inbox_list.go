@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // This file implements "inbox list". Its lists come from three methods of the store:
@@ -103,7 +103,7 @@ messages without a number, because the inbox does not store their payload or met
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
 
-			s := newSearcher(app, db, optional.Inbox, *query)
+			s := newSearcher(app, db, storage.Inbox, *query)
 			err := printList(ctx, app, db, f, s)
 			return s.finishList(ctx, strings.ToLower(state), err)
 		})

@@ -268,11 +268,11 @@ func (l storedList) keepCandidates(
 	// processed message was canceled.
 	switch {
 	case isDueWithoutFailure(string(l)):
-		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).SetPausedAndBlocked(ctx, page)
+		err = msgstate.NewReader(db.UnitOfWork, storage.Inbox).SetPausedAndBlocked(ctx, page)
 
 	case l == stateProcessed, l == stateCanceled:
 		var marks map[int64]msgrow.Mark
-		marks, err = readMarks(ctx, db, optional.Inbox, mapSlice(page, func(m inbox.Finding) int64 { return m.Seq }))
+		marks, err = readMarks(ctx, db, storage.Inbox, mapSlice(page, func(m inbox.Finding) int64 { return m.Seq }))
 		for i, m := range page {
 			if marks[m.Seq].Canceled {
 				page[i].State = inbox.StateCanceled

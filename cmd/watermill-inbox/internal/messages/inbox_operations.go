@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // This file defines the bulk changes of the inbox. Each command fills in an operation, which says which rows are
@@ -293,7 +293,7 @@ func inboxOperationCommand(
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
-			o.search = newSearcher(app, db, optional.Inbox, *query)
+			o.search = newSearcher(app, db, storage.Inbox, *query)
 			o.pagesByNumber = true
 			o.readStatus = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // readMarks returns the marks of the inbox or outbox messages with the numbers seqs, by number. A mark is a row in a
@@ -16,7 +17,7 @@ import (
 //
 // If inbox_stored_marks or outbox_messages_marks (migration 3) is missing or the role cannot read it, the error matches
 // errors.ErrUnsupported.
-func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []int64) (map[int64]msgrow.Mark, error) {
+func readMarks(ctx context.Context, db *database.DB, box storage.Box, seqs []int64) (map[int64]msgrow.Mark, error) {
 	marks := map[int64]msgrow.Mark{}
 	if len(seqs) == 0 {
 		return marks, nil

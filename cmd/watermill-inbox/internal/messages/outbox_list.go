@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -113,7 +113,7 @@ is full, which is slow if few messages match.` + searchHelp,
 			}
 
 			// Without search flags, s is nil, and every listed row matches.
-			s := newSearcher(app, db, optional.Outbox, *query)
+			s := newSearcher(app, db, storage.Outbox, *query)
 			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, listPage)
 			if err != nil {
 				return s.finishList(ctx, name, err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -109,7 +109,7 @@ func outboxOperationCommand(
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
-			o.search = newSearcher(app, db, optional.Outbox, *query)
+			o.search = newSearcher(app, db, storage.Outbox, *query)
 			o.pagesByNumber = true
 			o.readStatus = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
 

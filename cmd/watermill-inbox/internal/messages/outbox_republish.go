@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -90,7 +91,7 @@ narrow. A second run also selects the messages that the first run has sent.`,
 				isEligible:    func(s rowStatus) bool { return s.state == statePublished && !s.erased },
 				apply:         db.Outbox.Republish,
 				warning:       republishWarning,
-				search:        newSearcher(app, db, optional.Outbox, *query),
+				search:        newSearcher(app, db, storage.Outbox, *query),
 				readStatus: func(ctx context.Context, seq int64) (rowStatus, error) {
 					return readOutboxStatus(ctx, db, seq)
 				},
@@ -200,7 +201,7 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 		}
 
 		// A canceled or erased message is also stored as published, and must not be sent. Only its mark shows that.
-		marks, err := readMarks(ctx, db, optional.Outbox, seqs)
+		marks, err := readMarks(ctx, db, storage.Outbox, seqs)
 		if err != nil {
 			return nil, err
 		}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -29,7 +29,7 @@ import (
 // require a searcher that is not nil.
 type searcher struct {
 	app      *cli.App
-	box      optional.Box
+	box      storage.Box
 	query    search.Query
 	matcher  *search.Matcher
 	reader   *search.Reader
@@ -45,7 +45,7 @@ type searcher struct {
 }
 
 // newSearcher returns nil if q is empty.
-func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query) *searcher {
+func newSearcher(app *cli.App, db *database.DB, box storage.Box, q search.Query) *searcher {
 	if !q.Active() {
 		return nil
 	}

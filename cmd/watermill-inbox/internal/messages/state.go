@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -117,7 +117,7 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 		return f
 	})
 
-	if err := msgstate.NewReader(db.UnitOfWork, optional.Outbox).SetPausedAndBlocked(ctx, found); err != nil {
+	if err := msgstate.NewReader(db.UnitOfWork, storage.Outbox).SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, err
 	}
 
@@ -152,7 +152,7 @@ func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.Wai
 		}
 	})
 
-	if err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).SetPausedAndBlocked(ctx, found); err != nil {
+	if err := msgstate.NewReader(db.UnitOfWork, storage.Inbox).SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, err
 	}
 

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -233,7 +233,7 @@ func tolerateUnavailablePauses(ctx context.Context, app *cli.App, db *database.D
 	// pauses and nothing to say. If the role is denied, there may be pauses that the output omits. Rewrite applies
 	// the configured table names.
 	_, probeErr := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false"))
-	if optional.IsPermissionDenied(probeErr) {
+	if dberror.IsPermissionDenied(probeErr) {
 		app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")
 	}
 

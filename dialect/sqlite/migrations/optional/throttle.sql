@@ -25,4 +25,4 @@ CREATE INDEX IF NOT EXISTS inbox_stored_tenant_due ON inbox_stored (consumer, st
     WHERE finished_at IS NULL AND length(tenant_id) >= 0;
 
 CREATE INDEX IF NOT EXISTS inbox_stored_tenant_key ON inbox_stored (consumer, tenant_id, ordering_key, due_at, seq)
-    WHERE finished_at IS NULL AND receipt IS NULL AND length(tenant_id) >= 0;
+    WHERE finished_at IS NULL AND lease_token IS NULL AND length(tenant_id) >= 0;

@@ -92,7 +92,7 @@ func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
 			return err
 		}
 		text, err := fs.ReadFile(d.SQL, path)
-		text = bytes.ReplaceAll(text, []byte("o.receipt = g.receipt AND o.state = 'leased'"), []byte("true"))
+		text = bytes.ReplaceAll(text, []byte("o.lease_token = g.lease_token AND o.state = 'leased'"), []byte("true"))
 		text = bytes.ReplaceAll(text, []byte("-- name: fence_one\n"), []byte("-- name: unused\n")) // so that fence always runs
 		files[path] = &fstest.MapFile{Data: text}
 		return err

@@ -1,4 +1,4 @@
-package optional
+package sqlrun
 
 import (
 	"context"

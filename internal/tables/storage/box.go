@@ -1,4 +1,4 @@
-package optional
+package storage
 
 // Box is the value of the column box in the tables that the inbox and the outbox share.
 type Box string
