@@ -22,9 +22,7 @@ func TestMain(m *testing.M) { databases.Main(m) }
 // tables lists the tables that hold data on every engine.
 var tables = []string{
 	"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema_pauses", "inbox_schema_activity",
-	"inbox_schema_attempts", "inbox_stored_marks", "outbox_messages_marks", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers",
-	"outbox_messages_unclassified", "inbox_schema_reports", "outbox_messages_errors", "inbox_stored_expiries", "inbox_stored_overruns",
-	"inbox_schema_pause_ends",
+	"inbox_schema_attempts", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers", "inbox_stored_overruns",
 }
 
 // stores is an empty inbox and outbox in one database. A test that needs more methods than the
