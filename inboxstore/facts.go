@@ -308,3 +308,6 @@ func (s *sqlFacts) loadMarksIfAvailable(ctx context.Context, rows facts) error {
 	}
 	return optional.IgnoreUnsupported(s.marks.Do(ctx, rows.loadMarks))
 }
+
+// isStripped reports whether the row remains only for its mark.
+func (f fact) isStripped() bool { return f.state == storedProcessed && f.finishedAt.Unix() <= 0 }

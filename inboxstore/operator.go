@@ -106,7 +106,7 @@ func newSQLOperator(
 		errNoEdit:          errUnlessSupported(db, db.Has("edit"), "inboxstore: dialect %s has no edit.sql, which EditDead requires"),
 		errNoFailureGroups: errUnlessSupported(db, db.Has("dead_errors"), "inboxstore: dialect %s has no failures.sql, which FailureGroups requires"),
 		errNoForget:        errUnlessSupported(db, db.Has("find_message"), "dialect %s needs find.sql"),
-		errNoClock:         errUnlessSupported(db, retention.sql.db.Has("clock"), "dialect %s needs purge.sql"),
+		errNoClock:         errUnlessSupported(db, retention.sql.Has("clock"), "dialect %s needs purge.sql"),
 	}
 
 	// The rows of insert_stripped exist only to carry the marks of mark_stripped, so a dialect needs both statements.

@@ -91,7 +91,7 @@ func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
 
 	// The statement "clock" takes no arguments, and returns the Unix time in microseconds.
 	var micros int64
-	_, err := s.retention.sql.db.RowInReadTx(ctx, "clock", nil, &micros)
+	_, err := s.retention.sql.RowInReadTx(ctx, "clock", nil, &micros)
 	return time.UnixMicro(micros), err
 }
 

@@ -3,17 +3,16 @@ package inboxstore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
@@ -47,14 +46,18 @@ func (r Retention) failureCountAge() time.Duration {
 
 // sqlRetention deletes the rows whose retention has expired.
 type sqlRetention struct {
-	db       *sqlrun.Runner
-	sql      purgeStatements
-	dedup    *sqlDedup
-	marks    *optional.Feature // records which messages are canceled or erased
-	expiries *expiryCounts     // counts each message's expired leases
-	history  *activity.History
-	series   purge.Series     // where the next chunk of each kind starts
-	sweeper  optional.Sweeper // deletes the marks of deleted rows
+	db      *sqlrun.Runner // the store's statements
+	sql     *sqlrun.Runner // purge.sql
+	dedup   *sqlDedup
+	history *activity.History
+	series  purge.Series // where the next chunk of each kind starts
+
+	// purgeNumbers deletes used row numbers from the table in which MySQL allocates them. It is sqlrun.NoStatement on
+	// other databases.
+	purgeNumbers string
+
+	relatedStatements []string // the statements of deleteRelated
+	maxListLength     int      // the most messages that one of those statements receives
 
 	// protectedKeys caches the keys of the protected inbox rows. An inbox row is protected if a stored message with
 	// another ID is deduplicated by it, for example a row with a generated ID. Such a row must
@@ -62,26 +65,32 @@ type sqlRetention struct {
 	protectedKeys protectedKeyCache
 }
 
-func newSQLRetention(
-	db *sqlrun.Runner,
-	dedup *sqlDedup,
-	marks *optional.Feature,
-	expiries *expiryCounts,
-	history *activity.History,
-) *sqlRetention {
-	return &sqlRetention{
-		db:       db,
-		sql:      choosePurges(db, marks),
-		dedup:    dedup,
-		marks:    marks,
-		expiries: expiries,
-		history:  history,
+func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, history *activity.History) *sqlRetention {
+	statements := sqlrun.New(db.Work(), purge.File)
+	s := &sqlRetention{
+		db:           db,
+		sql:          statements,
+		dedup:        dedup,
+		history:      history,
+		purgeNumbers: db.FirstAvailable("purge_numbers"),
+		relatedStatements: []string{
+			"delete_related",
+			"delete_retries",
+			statements.FirstAvailable("delete_related_failures"), // a SQLite statement writes only one table
+		},
+		maxListLength: math.MaxInt,
 	}
+
+	if db.Work().Dialect().Name == dialect.MySQL.Name {
+		s.maxListLength = 250 // each connection of the driver retains a buffer for its largest statement
+	}
+
+	return s
 }
 
 // Purge deletes rows that are older than their retention, and returns the total number deleted. It
-// deletes at most limit rows of each kind (inbox rows, processed stored messages, dead messages and
-// failure counts), each kind in a separate transaction. Call it repeatedly until it returns less
+// deletes at most limit rows of each kind (inbox rows, failure counts, and processed, canceled and
+// dead messages), each kind in a separate transaction. Call it repeatedly until it returns less
 // than limit.
 //
 // Each of these calls continues where the previous one ended, so use the same Store for all of them.
@@ -105,12 +114,12 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	return s.retention.purge(ctx, keep, limit)
 }
 
-// purge deletes one chunk of each kind of row, and then sweeps the tables that refer to those rows. The caller
-// repeats the call until it deletes fewer than limit rows, and those calls form a series. Only the last call of a
-// series purges the history, which holds the activity counts and the errors of failed attempts.
+// purge deletes one chunk of each kind of row. The caller repeats the call until it deletes fewer than limit rows, and
+// those calls form a series. Only the last call of a series purges the history, which holds the activity counts and
+// the errors of failed attempts.
 func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	// MySQL allocates row numbers from a table that grows with each append. That table has no retention.
-	if err := purge.DeleteUsedSequenceNumbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
+	if err := purge.DeleteUsedSequenceNumbers(ctx, s.db, s.purgeNumbers, limit); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
 
@@ -119,21 +128,13 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 		return total, fmt.Errorf("inboxstore: %w", err)
 	}
 
-	last := total < int64(limit) // this call ends a series of purges
-
-	// Deleting a row of inbox_stored leaves its mark and its count of expired leases behind in other tables.
-	anyRowsExpire := max(keep.Processed, keep.Stored, keep.Dead) > 0
-	if anyRowsExpire {
-		if err := s.sweeper.Sweep(ctx, s.marks, limit, last); err != nil {
-			return total, wrap("purge marks", err)
-		}
-		if err := s.expiries.purge(ctx, limit, last); err != nil {
-			return total, wrap("purge the counts of expired leases", err)
-		}
+	seriesContinues := total >= int64(limit)
+	if seriesContinues {
+		return total, nil
 	}
 
-	if !last {
-		return total, nil
+	if err := s.purgeStripped(ctx, keep.Processed, limit); err != nil {
+		return total, wrap("purge stripped rows", err)
 	}
 
 	return total, wrap("purge history", s.history.Purge(ctx, keep.Dead, limit))
@@ -142,42 +143,33 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 // kinds lists the kinds of rows that a purge deletes. Each has its retention, a function that deletes a chunk
 // in a new transaction, and the statement that finds its oldest row.
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
-	type deleteFunc = func(context.Context, *purge.Chunk) (int64, error)
-
-	type transactionFunc = func(context.Context, func(context.Context) error, ...uow.Option) error
-
-	inTx := func(transaction transactionFunc, fn deleteFunc) deleteFunc {
-		return func(ctx context.Context, c *purge.Chunk) (n int64, err error) {
-			err = transaction(ctx, func(ctx context.Context) (err error) {
-				n, err = fn(ctx, c)
-				return err
-			})
-			return n, err
+	stored := func(name, state string, retention time.Duration) purge.Kind {
+		purgeState := func(ctx context.Context, c *purge.Chunk) (int64, error) { return s.purgeStored(ctx, c, state) }
+		return purge.Kind{
+			Name:            name,
+			Retention:       retention,
+			Delete:          purge.InNewTx(s.sql, purgeState),
+			OldestStatement: "oldest_stored",
+			Args:            []any{state},
 		}
 	}
 
-	deleteDead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-		return s.sql.deleteStored(ctx, c, storedDead)
+	purgeFailures := func(ctx context.Context, c *purge.Chunk) (int64, error) {
+		return c.Delete(ctx, s.sql, "delete_failures")
 	}
 
-	// InNewTx disables table scans. Inbox rows use InNewTxAllowingScans, because deleteInboxRows may need a scan.
 	return []purge.Kind{
-		{Name: "processed", Retention: keep.Processed, Delete: inTx(s.db.InNewTxAllowingScans, s.purgeProcessed), OldestStatement: "oldest_inbox"},
-		{
-			Name:            "stored",
-			Retention:       keep.Stored,
-			Delete:          inTx(s.db.InNewTx, s.purgeStored),
-			OldestStatement: "oldest_stored",
-			Args:            []any{storedProcessed},
-		},
-		{Name: "dead", Retention: keep.Dead, Delete: inTx(s.db.InNewTx, deleteDead), OldestStatement: "oldest_stored", Args: []any{storedDead}},
-		{Name: "failure", Retention: keep.failureCountAge(), Delete: inTx(s.db.InNewTx, s.sql.deleteFailures), OldestStatement: "oldest_failure"},
+		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.sql, s.purgeProcessed), OldestStatement: "oldest_inbox"},
+		stored("stored", storedProcessed, keep.Stored),
+		stored("canceled", "canceled", keep.Stored),
+		stored("dead", storedDead, keep.Dead),
+		{Name: "failure", Retention: keep.failureCountAge(), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "oldest_failure"},
 	}
 }
 
 // lag returns how far the oldest deletable row is past its retention. A growing lag shows that purging does not keep up.
 func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	return s.series.Lag(ctx, s.sql.db, s.kinds(Retention{
+	return s.series.Lag(ctx, s.sql, s.kinds(Retention{
 		Processed: keep.Processed,
 		Stored:    keep.Stored,
 		Dead:      keep.Dead,
@@ -201,7 +193,7 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 		return 0, err
 	}
 
-	for part := range slices.Chunk(keys, s.sql.maxListLength) {
+	for part := range slices.Chunk(keys, s.maxListLength) {
 		if err := s.deleteRelated(ctx, messageList(part)); err != nil {
 			return 0, err
 		}
@@ -210,112 +202,87 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	return int64(len(keys)), nil
 }
 
-// deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans for the rest of
-// the transaction, so that the caller's later statements use indexes.
+// deleteInboxRows deletes a chunk of inbox rows and returns their keys.
 func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
+	// DeleteAndScan reads each deleted row into key, and then calls collect.
 	var key inbox.Key
-
-	// The statement delete_inbox deletes rows in order of age, and each chunk continues where the previous one ended.
-	// It needs the index inbox_messages_handled (migration 2), so findAgeIndex overwrites byAge with whether that index
-	// exists. A dialect without that check leaves byAge set.
-	byAge := s.sql.canDeleteInboxByAge
-	if byAge {
-		if _, err := s.sql.db.Row(ctx, s.sql.findAgeIndex, nil, &byAge); err != nil {
-			return nil, err
-		}
-	}
-
-	if byAge {
-		if _, err := s.db.UseIndexes(ctx); err != nil {
-			return nil, err
-		}
-
-		// The statement takes only the chunk's own arguments. DeleteAndScan reads each deleted row into key, and then
-		// calls collect.
-		collect := func(purge.Cursor) { keys = append(keys, key) }
-		_, err = c.DeleteAndScan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
-		return keys, err
-	}
-
-	// Without the index inbox_messages_handled (migration 2), the planner must be free to choose the BRIN index or a
-	// scan.
-	if err := s.db.Run(ctx, s.sql.beforePurge); err != nil {
-		return nil, err
-	}
-
-	// The statement purge deletes up to c.Limit expired inbox rows of processed messages, and returns their keys.
-	err = s.db.Each(ctx, "purge", []any{c.Retention.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
-		err := scan(&key.Consumer, &key.MessageID)
-		keys = append(keys, key)
-		return err
-	})
-	if err != nil {
-		return keys, err
-	}
-
-	_, err = s.db.UseIndexes(ctx)
-
+	collect := func(purge.Cursor) { keys = append(keys, key) }
+	_, err = c.DeleteAndScan(ctx, s.sql, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
 	return keys, err
 }
 
 // deleteRelated deletes the failure counts, dead rows, stripped rows and retries of messages whose inbox rows the
 // caller has deleted. list is a [messageList].
 func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
-	for _, statement := range s.sql.deleteRelated {
-		if _, err := statement.db.Exec(ctx, statement.name, append([]any{list}, statement.args...)...); err != nil {
+	for _, statement := range s.relatedStatements {
+		if _, err := s.sql.Exec(ctx, statement, list); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// The mark of a canceled or erased message must last as long as its inbox row, and needs the stored
-// row. After Retention.Stored, that row is therefore stripped instead of deleted: it loses its
-// content, and its finish time becomes the Unix epoch. Later purges start after that time, so they
-// do not read the stripped rows again. Earlier releases simply delete them.
-
-// isStripped reports whether the row remains only for its mark.
-func (f fact) isStripped() bool { return f.state == storedProcessed && f.finishedAt.Unix() <= 0 }
-
-// purgeStored deletes or strips a chunk of expired rows of processed messages, and returns their
-// number. If the table of marks is unusable or the dialect cannot strip rows, it deletes the whole chunk.
-func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64, err error) {
-	err = s.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-		if s.sql.lockStored == nil {
-			return errors.ErrUnsupported
+// purgeStored deletes or strips a chunk of expired rows of inbox_stored in the given state, and returns their number.
+//
+// A message is reported as canceled or erased for as long as its inbox row exists, and only the stored row has that
+// fact. Such a row is therefore stripped of its content instead of deleted. It is deleted together with the inbox row.
+func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
+	var toStrip, toDelete []int64
+	var mustRemain int64 // positive if the row that was just read must be stripped
+	collect := func(row purge.Cursor) {
+		if mustRemain > 0 {
+			toStrip = append(toStrip, row.Seq)
+		} else {
+			toDelete = append(toDelete, row.Seq)
 		}
-
-		// lockStored sets marked for each row before it calls add. The value is positive if the row has the mark of a
-		// cancellation or erasure and its message still has an inbox row. Such a row is stripped, and any other is
-		// deleted. seqs holds the row numbers for each of the two statements.
-		var marked int64
-		seqs := map[string][]int64{}
-		add := func(row purge.Cursor) {
-			statement := "delete_expired"
-			if marked > 0 {
-				statement = "strip"
-			}
-			seqs[statement] = append(seqs[statement], row.Seq)
-		}
-
-		lockErr := s.sql.lockStored(ctx, tx, c, &marked, add)
-		for _, list := range seqs {
-			n += int64(len(list))
-		}
-		if lockErr != nil {
-			return lockErr
-		}
-
-		for statement, list := range seqs {
-			if _, err := tx.Exec(ctx, statement, seqList(list...)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if errors.Is(err, errors.ErrUnsupported) {
-		return s.sql.deleteStored(ctx, c, storedProcessed)
 	}
 
-	return n, err
+	// DeleteAndScan only runs the statement and advances the cursor. lock_stored deletes nothing.
+	n, err := c.DeleteAndScan(ctx, s.sql, "lock_stored", []any{c.From.Seq, state}, []any{&mustRemain}, collect)
+	if err != nil {
+		return 0, err
+	}
+
+	if len(toStrip) > 0 {
+		if _, err := s.sql.Exec(ctx, "strip", seqList(toStrip...)); err != nil {
+			return 0, err
+		}
+	}
+
+	if len(toDelete) > 0 {
+		if _, err := s.sql.Exec(ctx, "delete_expired", seqList(toDelete...)); err != nil {
+			return 0, err
+		}
+	}
+
+	return n, nil
+}
+
+// purgeStripped deletes the stripped rows that have outlived their inbox row. That happens if one transaction strips a
+// row while another purges its inbox row.
+//
+// It runs at the end of a series, and examines only rows that are older than the retention of inbox rows. Few of those
+// still have an inbox row by then, so it passes few rows that it cannot delete.
+func (s *sqlRetention) purgeStripped(ctx context.Context, retention time.Duration, limit int) error {
+	if retention <= 0 {
+		return nil
+	}
+
+	for _, state := range []string{storedProcessed, "canceled"} {
+		deleteChunk := purge.InNewTx(s.sql, func(ctx context.Context, c *purge.Chunk) (int64, error) {
+			return c.Delete(ctx, s.sql, "delete_stripped", c.From.Seq, state)
+		})
+
+		for c := (purge.Chunk{Retention: retention, Limit: limit}); ; c.From = c.Next {
+			n, err := deleteChunk(ctx, &c)
+			if err != nil {
+				return err
+			}
+			if n < int64(limit) {
+				break
+			}
+		}
+	}
+
+	return nil
 }

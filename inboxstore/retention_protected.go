@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -55,9 +54,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	p.keys = nil
 	p.mu.Unlock()
 
-	// A custom dialect can lack both statements that list copies. It then protects no rows.
-	canListCopies := s.sql.listCopiesIndexed != sqlrun.NoStatement || s.sql.listCopies != sqlrun.NoStatement
-	if len(purged) == 0 || !canListCopies {
+	if len(purged) == 0 {
 		return nil
 	}
 
@@ -138,26 +135,5 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil
 	}
 
-	// Both statements return the queue, ID and metadata of each dead or retrying copy. listCopiesIndexed needs the
-	// index on inbox_stored from migration 5. listCopies works without it, but reads all dead and retrying rows.
-	indexed, err := s.db.HasOptionalIndexes(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	hasFallback := s.sql.listCopies != sqlrun.NoStatement
-	canUseIndex := indexed && s.sql.listCopiesIndexed != sqlrun.NoStatement
-	if canUseIndex || !hasFallback {
-		err := s.sql.db.Each(ctx, s.sql.listCopiesIndexed, nil, read)
-		if !s.db.RecordIfIndexDropped(err) {
-			return keys, err
-		}
-
-		// The statement's index no longer exists.
-		if !hasFallback {
-			return nil, fmt.Errorf("%w; apply migration 5, or add the statement list_copies to the dialect", err)
-		}
-	}
-
-	return keys, s.db.Each(ctx, s.sql.listCopies, nil, read)
+	return keys, s.sql.Each(ctx, "copies", nil, read)
 }

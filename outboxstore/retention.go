@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
@@ -14,37 +14,29 @@ import (
 // Callers repeat the call until it deletes less than a chunk, and those calls form a series. Within a series, each
 // call resumes where the previous one ended.
 
-// sqlRetention deletes expired rows, and the records that refer to them.
+// sqlRetention deletes the outbox's expired rows and history.
 type sqlRetention struct {
-	db             *sqlrun.Runner
-	purgeSQL       *sqlrun.Runner // runs delete_outbox and oldest_outbox, which are in purge.sql
-	optionalTables optionalTables
-	canResume      bool // the dialect has delete_outbox, which can continue where the last chunk ended
+	db       *sqlrun.Runner
+	purgeSQL *sqlrun.Runner // runs delete_outbox and oldest_outbox, which are in purge.sql
+	history  *activity.History
+	series   purge.Series // where the previous call of Purge ended
 
 	// MySQL issues sequence numbers by inserting rows into a separate table, which grows with every append.
 	// purgeNumbers names the statement that deletes those rows. It is [sqlrun.NoStatement] on other databases.
 	purgeNumbers string
-
-	// These remember where the previous call of Purge ended: series in the outbox table, and each sweeper in one
-	// optional table. A sweeper reads its table page by page, and deletes the records whose outbox row is gone.
-	series                            purge.Series
-	marksSweeper, unclassifiedSweeper optional.Sweeper
 }
 
-func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
-	// An inbox queue does not use purge.sql, because the inbox store purges its rows. Reusing the table's runner avoids
-	// an allocation for each queue.
-	purgeSQL := table.db
-	if table.isOutbox() {
-		purgeSQL = sqlrun.New(table.db.Work(), purge.File)
+func newSQLRetention(table *sqlTable, history *activity.History) sqlRetention {
+	// The inbox store purges the rows of its queues.
+	if !table.isOutbox() {
+		return sqlRetention{}
 	}
 
 	return sqlRetention{
-		db:             table.db,
-		purgeSQL:       purgeSQL,
-		optionalTables: extra,
-		canResume:      purgeSQL.Has("delete_outbox"),
-		purgeNumbers:   table.db.FirstAvailable("purge_numbers"),
+		db:           table.db,
+		purgeSQL:     sqlrun.New(table.db.Work(), purge.File),
+		history:      history,
+		purgeNumbers: table.db.FirstAvailable("purge_numbers"),
 	}
 }
 
@@ -57,8 +49,7 @@ type PurgePolicy struct {
 	Forwarded time.Duration
 	// Dead is the retention of dead rows. If it is 0 or negative, the rows are kept indefinitely.
 	Dead time.Duration
-	// Chunk is the maximum number of published rows, and separately of dead rows, that one call
-	// deletes. If it is 0 or negative, it defaults to 1,000.
+	// Chunk is the maximum number of rows in one state that one call deletes. If it is 0 or negative, it defaults to 1,000.
 	Chunk int
 }
 
@@ -105,8 +96,8 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	return s.retention.purge(ctx, policy)
 }
 
-// purge deletes all of MySQL's used sequence numbers, one chunk of published rows, and one chunk of dead rows. It then
-// cleans up the optional tables. The result counts only the published and dead rows.
+// purge deletes all of MySQL's used sequence numbers, and one chunk of each finished state. The last call of a series
+// also purges the history, which holds the activity counts and the errors of attempts.
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := purge.DeleteUsedSequenceNumbers(ctx, r.db, r.purgeNumbers, policy.chunkSize()); err != nil {
 		return 0, wrap("purge sequence numbers", err)
@@ -117,78 +108,34 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 		return total, fmt.Errorf("outboxstore: %w", err)
 	}
 
-	if r.optionalTables == (optionalTables{}) { // the store is an inbox queue, which has no optional tables
+	seriesContinues := total >= int64(policy.chunkSize())
+	if seriesContinues {
 		return total, nil
 	}
 
-	isLastCall := total < int64(policy.chunkSize()) // callers repeat Purge until it deletes less than a chunk
-	return total, r.purgeOptional(ctx, policy, isLastCall)
+	return total, wrap("purge history", r.history.Purge(ctx, policy.Dead, policy.chunkSize()))
 }
 
-// purgeOptional cleans up the tables that a database may lack. Three of them describe outbox rows, and it deletes the
-// obsolete records in the next page of each:
-//
-//   - the marks that say that a row was canceled or erased
-//   - the counts of a row's rejections that the publisher did not blame on the message (unclassified errors)
-//   - the saved publish errors that did not count as rejections
-//
-// A sweep that has reached the end of its table waits for the last call of a series, so
-// that a long series does not read the table repeatedly. The history, which holds the activity counts and the errors of
-// attempts, expires by age, and is purged only in that call.
-func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, isLastCall bool) error {
-	if err := r.marksSweeper.Sweep(ctx, r.optionalTables.marks, policy.chunkSize(), isLastCall); err != nil {
-		return wrap("purge marks", err)
-	}
-
-	if err := r.unclassifiedSweeper.Sweep(ctx, r.optionalTables.unclassifiedCounts, policy.chunkSize(), isLastCall); err != nil {
-		return wrap("purge counts of unclassified errors", err)
-	}
-
-	if err := r.optionalTables.publishErrors.Purge(ctx, policy.chunkSize(), isLastCall); err != nil {
-		return wrap("purge publish errors", err)
-	}
-
-	if !isLastCall {
-		return nil
-	}
-
-	err := r.optionalTables.history.Purge(ctx, policy.Dead, policy.chunkSize())
-	return wrap("purge history", err)
-}
-
-// purgeKinds describes the published and the dead rows to package purge, which tracks the series. For each state, it
-// gives the function that deletes a chunk, and the statement that finds the oldest row for [sqlRetention.lag].
+// purgeKinds describes the finished rows to package purge, which tracks the series. For each state, it gives the
+// function that deletes a chunk, and the statement that finds the oldest row for [sqlRetention.lag].
 func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
-	for _, kind := range policy.kinds() {
+	for _, kind := range append(policy.kinds(), purgeKind{state: "canceled", age: policy.Forwarded}) {
 		state := string(kind.state)
+
+		// c.Delete supplies the time of the position c.From itself, so only the row number is passed here.
+		deleteChunk := func(ctx context.Context, c *purge.Chunk) (int64, error) {
+			return c.Delete(ctx, r.purgeSQL, "delete_outbox", c.From.Seq, state)
+		}
+
 		kinds = append(kinds, purge.Kind{
 			Name:            state,
 			Retention:       kind.age,
 			OldestStatement: "oldest_outbox",
 			Args:            []any{state},
-			Delete: func(ctx context.Context, c *purge.Chunk) (int64, error) {
-				return r.purgeChunk(ctx, c, state)
-			},
+			Delete:          purge.InNewTx(r.purgeSQL, deleteChunk),
 		})
 	}
 	return kinds
-}
-
-// purgeChunk deletes up to c.Limit rows that have been in the given state for c.Retention, in a separate transaction.
-//
-// c.Delete runs delete_outbox from the position c.From, where the previous chunk ended, and records in c where this one
-// ends. It supplies the time of c.From itself, so only the row number is passed here. A dialect without that statement
-// uses the older statement "purge", which takes no position.
-func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
-	err = r.db.InNewTx(ctx, func(ctx context.Context) (err error) {
-		if r.canResume {
-			deleted, err = c.Delete(ctx, r.purgeSQL, "delete_outbox", c.From.Seq, state)
-		} else {
-			deleted, err = r.db.Exec(ctx, "purge", state, c.Retention.Microseconds(), c.Limit)
-		}
-		return err
-	})
-	return deleted, err
 }
 
 // lag returns how far the oldest deletable row is past its retention.

@@ -1,12 +1,6 @@
 -- Statements for the message counts that the console shows, for MySQL and MariaDB. The PostgreSQL
 -- file documents their arguments and results.
 
--- Expands @inbox_gone, a JSON array of primary keys in the box $1, and joins their rows as a.
--- part: gone
-JSON_TABLE(@inbox_gone, '$[*]' COLUMNS (minutes INT PATH '$[0]', minute_at BIGINT PATH '$[1]', name VARBINARY(510) PATH '$[2]')) AS g
-STRAIGHT_JOIN inbox_schema_activity AS a FORCE INDEX (PRIMARY)
-ON a.box = $1 AND a.minutes = g.minutes AND a.minute_at = g.minute_at AND a.name = UNHEX(g.name)
-
 -- name: add
 INSERT INTO inbox_schema_activity (box, minutes, minute_at, name, processed, failed, dead, active_at)
 SELECT g.in_box, p.span, ({now} - g.age) DIV (60000000 * p.span) * 60000000 * p.span, g.of_name,
@@ -23,12 +17,3 @@ SELECT name, {now} DIV (60000000 * minutes) - minute_at DIV (60000000 * minutes)
 FROM inbox_schema_activity WHERE box = $1 AND minutes = $2 AND minute_at > {now} - CAST($2 * $3 AS SIGNED) * 60000000
 UNION ALL
 SELECT name, 0, 0, 0, 0, MAX(active_at) FROM inbox_schema_activity WHERE box = $1 AND minutes = 60 GROUP BY name;
-
--- name: purge
-{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(minutes, minute_at, HEX(name))) INTO @inbox_gone FROM (
-    SELECT a.minutes, a.minute_at, a.name FROM inbox_schema_activity AS a
-    STRAIGHT_JOIN (SELECT name, MAX(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = $1 AND minutes = 60 GROUP BY name) AS l
-    ON l.name = a.name AND a.minute_at < l.minute_at
-    WHERE a.box = $1 AND a.minutes IN (1, 60) AND a.minute_at < {now} - $2 LIMIT $3) AS old;
-{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(a.minutes, a.minute_at, HEX(a.name))) INTO @inbox_gone FROM {gone} {lock a} SKIP LOCKED;
-DELETE a FROM {gone};

@@ -87,19 +87,6 @@ WHERE (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.topic = $2) A
   AND f.last_failed_at <= {now} - $4
   AND NOT ({taken f.consumer, f.message_id} <=> 'p')
 
--- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
--- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
--- as dead again, and a replay would handle the message twice.
--- It also deletes their stripped rows; see strip in inbox_cancel.sql.
---
--- Arguments: $1 JSON array of {consumer, id}.
--- name: purge_rest
-DELETE f FROM {messages $1}
-STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.id;
-DELETE o FROM {messages $1}
-STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.id
-WHERE o.state = 'dead' OR o.finished_at = 0;
-
 -- Deletes a message's inbox row and the extra row that reserves its idempotency key, so that later
 -- deliveries are not treated as duplicates. The library mainly uses it to remove the rows that the
 -- begin statement inserted earlier in the same transaction.

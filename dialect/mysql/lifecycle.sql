@@ -132,18 +132,6 @@ SET @inbox_payload = NULL;
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id >= $2 AND message_id < $3;
 
--- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
--- hold a message with another ID.
--- name: list_copies
-{whole} {select_deep} o.consumer, o.message_id, o.metadata FROM inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.state = 'dead' AND {other_id o}
-UNION ALL
-SELECT o.consumer, o.message_id, o.metadata FROM {queues}
-STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE {is_retry_queue k.consumer} AND {other_id o};
-
--- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
--- part: other_id
-({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
-
 -- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
 -- It runs in the transaction of an intake.
 --

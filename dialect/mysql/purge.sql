@@ -7,13 +7,16 @@
 -- part: cursor
 IF({1} > 0, {1}, -9223372036854775807)
 
--- Collects a chunk of the table {1} in @inbox_gone and locks it. $5 is the state.
+-- Collects a chunk of finished rows in @inbox_gone and locks it. {1} is the start of the query, up to its conditions
+-- on the row o. $5 is the state.
 -- part: lock_finished
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM (
-    SELECT seq FROM {1} FORCE INDEX ({1}_finished)
-    WHERE state = $5 AND finished_at < $1 AND (finished_at > {cursor $3} OR finished_at = $3 AND seq >= $4)
-    ORDER BY finished_at, seq LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
-SELECT o.finished_at, o.seq FROM {seqs @inbox_gone} {row {1}} {lock o}
+    SELECT o.seq FROM {1} o.state = $5 AND o.finished_at < $1 AND (o.finished_at > {cursor $3} OR o.finished_at = $3 AND o.seq >= $4)
+    ORDER BY o.finished_at, o.seq LIMIT $2 FOR UPDATE SKIP LOCKED) AS old
+
+-- The number of inbox rows of the stored row o.
+-- part: inbox_rows
+(SELECT COUNT(*) FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
 -- The hash of {1}, which lists a consumer name and an idempotency key. A collision only delays the
 -- deletion of an unrelated row.
@@ -32,22 +35,6 @@ FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)
     WHERE u.idempotency_key = h.idempotency_key AND (u.state = 'dead' OR {is_retry_queue u.consumer})
       AND {last_segment {owner u.consumer}} = {last_segment h.consumer} AND {taken {owner u.consumer}, u.message_id} IS NULL LIMIT 1) IS NULL)
 
--- Deletes the expired inbox rows h that meet the condition {1}.
--- part: delete_inbox
-{whole} SELECT {as_messages} INTO @inbox_gone
-FROM (SELECT consumer, message_id {expired_inbox} AND {not_stored_formerly} AND {1}
-      ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
-SELECT m.recorded_at, 0, m.consumer, m.message_id FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m} {lock m};
-DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
-{with_key}
-
--- Finds the first row h that meets the condition {1}, among 1,000 expired inbox rows.
--- part: oldest_inbox
-SELECT h.recorded_at FROM (
-    SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages FORCE INDEX (inbox_messages_age)
-    WHERE state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < $1 ORDER BY recorded_at LIMIT 1000) AS h
-WHERE {1} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1
-
 -- Expands @inbox_gone, and joins its attempts in the box $4 as a.
 -- part: attempts
 JSON_TABLE(@inbox_gone, '$[*]' COLUMNS (name VARBINARY(510) PATH '$[0]', id VARBINARY(510) PATH '$[1]', failed_at BIGINT PATH '$[2]')) AS g
@@ -57,28 +44,54 @@ ON a.box = $4 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 -- part: collect_attempts
 {whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(HEX(a.name), HEX(a.message_id), a.failed_at)) INTO @inbox_gone
 
+-- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
+-- part: other_id
+({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
+
 -- name: clock
 SELECT {now};
 
--- Without the indexes of migration 5, the statement collects the keys of all dead and retrying
--- messages if the chunk has an idempotency key. If the server truncates that list at
--- max_allowed_packet, the statement deletes only rows without a key.
 -- name: delete_inbox
-{delete_inbox {key_unneeded}};
+{whole} SELECT {as_messages} INTO @inbox_gone
+FROM (SELECT consumer, message_id {expired_inbox} AND {not_stored_formerly} AND {key_unneeded}
+      ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
+SELECT m.recorded_at, 0, m.consumer, m.message_id FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m} {lock m};
+DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
+{with_key};
+
+-- name: delete_related
+DELETE f FROM {messages $1}
+STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.id;
+DELETE o FROM {messages $1}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.id
+WHERE o.state = 'dead' OR o.stripped;
+
+-- name: delete_retries
+DELETE o FROM {messages $1}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue g.consumer} AND o.message_id = g.id;
+
+-- No index has only the copies, so it reads the dead rows and the retry queues.
+-- name: copies
+{whole} {select_deep} o.consumer, o.message_id, o.metadata FROM inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.state = 'dead' AND {other_id o}
+UNION ALL
+SELECT o.consumer, o.message_id, o.metadata FROM {queues}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE {is_retry_queue k.consumer} AND {other_id o};
 
 -- name: lock_stored
-{whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM (
-    SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished)
-    WHERE state = 'processed' AND finished_at > 0 AND finished_at < $1 AND (finished_at > $3 OR finished_at = $3 AND seq >= $4)
-    ORDER BY finished_at, seq LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
-SELECT o.finished_at, o.seq, COALESCE((
-    SELECT (SELECT COUNT(*) FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
-    FROM inbox_stored_marks AS k FORCE INDEX (PRIMARY)
-    WHERE k.seq = o.seq AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND LENGTH(o.payload) = 0 AND o.metadata = '{}')), 0)
+{lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = FALSE AND};
+SELECT o.finished_at, o.seq, IF(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
 FROM {seqs @inbox_gone} {row inbox_stored} {lock o};
 
--- name: delete_stored
-{lock_finished inbox_stored};
+-- name: strip
+UPDATE {seqs $1} {row inbox_stored}
+SET o.payload = '', o.metadata = '{}', o.content_type = NULL, o.source = NULL, o.ordering_key = NULL, o.last_error = NULL, o.stripped = TRUE;
+
+-- name: delete_expired
+DELETE o FROM {seqs $1} {row inbox_stored};
+
+-- name: delete_stripped
+{lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = TRUE AND {inbox_rows} = 0 AND};
+SELECT o.finished_at, o.seq FROM {seqs @inbox_gone} {row inbox_stored} {lock o};
 DELETE o FROM {seqs @inbox_gone} {row inbox_stored};
 
 -- name: delete_failures
@@ -89,7 +102,8 @@ SELECT f.last_failed_at, 0 FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures
 DELETE f FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures AS f {of_found f};
 
 -- name: delete_outbox
-{lock_finished outbox_messages};
+{lock_finished outbox_messages AS o FORCE INDEX (outbox_messages_finished) WHERE};
+SELECT o.finished_at, o.seq FROM {seqs @inbox_gone} {row outbox_messages} {lock o};
 DELETE a, b FROM {seqs @inbox_gone} {row outbox_messages}
 LEFT JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT('i', o.topic, 0x00, o.message_id)
 LEFT JOIN outbox_messages_ids AS b FORCE INDEX (PRIMARY) ON b.identity = CONCAT('k', o.tenant_id, 0x00, o.idempotency_key);
@@ -103,12 +117,34 @@ DELETE o FROM {seqs @inbox_gone} {row outbox_messages};
 SELECT a.failed_at, 0 FROM {attempts};
 DELETE a FROM {attempts};
 
+-- name: delete_counts
+{collect_counts} FROM (
+    SELECT a.minute_at, a.name FROM inbox_schema_activity AS a
+    STRAIGHT_JOIN (SELECT name, MAX(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = $4 AND minutes = 60 GROUP BY name) AS l
+    ON l.name = a.name AND a.minute_at < l.minute_at
+    WHERE a.box = $4 AND a.minutes = $5 AND a.minute_at >= {cursor $3} AND a.minute_at < $1 ORDER BY a.minute_at LIMIT $2) AS a;
+{collect_counts} FROM {counts} {lock a} SKIP LOCKED;
+SELECT a.minute_at, 0 FROM {counts};
+DELETE a FROM {counts};
+
+-- part: collect_counts
+{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(a.minute_at, HEX(a.name))) INTO @inbox_gone
+
+-- Expands @inbox_gone, and joins its counts in the box $4 with the period $5 as a.
+-- part: counts
+JSON_TABLE(@inbox_gone, '$[*]' COLUMNS (minute_at BIGINT PATH '$[0]', name VARBINARY(510) PATH '$[1]')) AS g
+STRAIGHT_JOIN inbox_schema_activity AS a FORCE INDEX (PRIMARY)
+ON a.box = $4 AND a.minutes = $5 AND a.minute_at = g.minute_at AND a.name = UNHEX(g.name)
+
 -- name: oldest_inbox
-{oldest_inbox {key_unneeded}};
+SELECT h.recorded_at FROM (
+    SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages FORCE INDEX (inbox_messages_age)
+    WHERE state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < $1 ORDER BY recorded_at LIMIT 1000) AS h
+WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 
 -- name: oldest_stored
 SELECT finished_at FROM inbox_stored FORCE INDEX (inbox_stored_finished)
-WHERE state = $3 AND finished_at > 0 AND finished_at >= $2 AND finished_at < $1 ORDER BY finished_at LIMIT 1;
+WHERE state = $3 AND stripped = FALSE AND finished_at >= {cursor $2} AND finished_at < $1 ORDER BY finished_at LIMIT 1;
 
 -- name: oldest_failure
 SELECT last_failed_at FROM inbox_failures FORCE INDEX (inbox_failures_age)

@@ -163,14 +163,6 @@ DELETE o FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AN
 SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 DELETE o FROM {seqs @inbox_gone} {row inbox_stored} WHERE o.consumer = $1 AND o.message_id = $2;
 
--- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
--- the inbox row, such a copy would be handled again.
---
--- Arguments: $1 JSON array of {consumer, id}, $2 suffix of retry queue names.
--- name: purge_waiting
-DELETE o FROM {messages $1}
-STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = CONCAT(g.consumer, $2) AND o.message_id = g.id;
-
 -- Returns one page of unfinished messages in sequence order: the messages in retry queues, and the
 -- messages stored by Accept that have failed. A message in a retry queue may not have failed
 -- itself, but be blocked by an earlier message with its ordering key. A row is omitted if another

@@ -84,42 +84,6 @@ SELECT 1 FROM inbox_messages AS m, {by_index}
 WHERE m.consumer = $1 AND m.tenant_id > '' AND m.idempotency_key IS NOT NULL
 ORDER BY m.tenant_id, m.idempotency_key LIMIT 1;
 
--- Sets planner options for purge, which follows in the same transaction.
---
--- When most rows are old, the planner would scan the table from the start and pass over the space
--- that earlier purges have emptied. Sequential and bitmap scans are therefore disabled, but only if
--- every partition has the index on recorded_at (see missing_indexes in database.sql). JIT is always
--- disabled, because compiling the purge takes longer than running it.
--- name: before_purge
-SELECT set_config('jit', 'off', true), NULL
-UNION ALL
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)
-WHERE NOT EXISTS (
-    SELECT FROM pg_catalog.pg_class AS t
-    WHERE t.relkind = 'r' AND (t.oid = to_regclass('inbox_messages') OR t.oid IN (SELECT relid FROM pg_partition_tree(to_regclass('inbox_messages'))))
-      AND NOT EXISTS (
-        SELECT FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS c ON c.oid = i.indexrelid JOIN pg_catalog.pg_am AS m ON m.oid = c.relam
-        JOIN pg_catalog.pg_attribute AS a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
-        WHERE i.indrelid = t.oid AND i.indisvalid AND m.amname = 'btree' AND a.attname = 'recorded_at'
-          AND coalesce(replace(pg_get_expr(i.indpred, i.indrelid), '"', ''), '') IN ('', '(state = ''p''::char)')));
-
--- Like delete_inbox in purge.sql, for a table without the index of migration 2. It has no cursor, and
--- returns the consumer and message ID of each row.
---
--- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
--- name: purge
-WITH RECURSIVE {needed_keys}, old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
-    WHERE state = 'p' AND recorded_at < now() - $1 * interval '1 microsecond'
-      AND {not_needed}
-      AND {not_stored_formerly}
-    LIMIT $2 FOR UPDATE SKIP LOCKED
-)
-DELETE FROM inbox_messages AS m
-USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
-WHERE m.ctid = o.place AND m.tableoid = o.part
-RETURNING m.consumer, m.message_id;
-
 -- Returns the schema version.
 -- name: version
 SELECT max(version) FROM inbox_schema;

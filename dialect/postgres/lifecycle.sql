@@ -145,19 +145,6 @@ WHERE o.consumer = $1::text AND o.message_id = $2::text AND ($8::boolean OR o.pa
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored WHERE consumer = $1::text AND message_id >= $2::text AND message_id < $3::text;
 
--- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
--- hold a message with another ID.
--- name: list_copies
-WITH RECURSIVE queues(name) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
-)
-SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE state = 'dead' AND {other_id o}
-UNION ALL
-SELECT consumer, message_id, metadata FROM inbox_stored AS o
-WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name})) AND {other_id o};
-
 -- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
 -- It runs in the transaction of an intake.
 --

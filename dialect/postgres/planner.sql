@@ -139,30 +139,8 @@ coalesce({1}.lease_until, {1}.due_at)
 -- part: other_id
 ({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
--- Collects the idempotency keys that a purge must retain; see delete_inbox in purge.sql. Lookups in the
--- resulting jsonb object are fast with any plan, without the indexes of migration 5.
--- part: needed_keys
-queues(name) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
-), unhandled AS (
-    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead'
-    UNION ALL
-    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
-    WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name}))
-), needed AS MATERIALIZED (
-    SELECT jsonb_object_agg({last_segment u.consumer} || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
-    WHERE u.idempotency_key IS NOT NULL
-      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id OFFSET 0)
-)
-
--- Whether an inbox row's idempotency key is absent from needed_keys.
--- part: not_needed
-(idempotency_key IS NULL OR (SELECT keys FROM needed) -> ({last_segment consumer} || ' ' || idempotency_key) IS DISTINCT FROM 'true')
-
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
--- fence_one_restoring in fence.sql repeats this list, because a custom dialect may replace only this file.
+-- fence_one_restoring in fence.sql repeats this list.
 -- name: restore_settings
 SELECT concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
               set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),

@@ -30,22 +30,11 @@ DELETE FROM {1} AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part
 
--- Whether every partition of inbox_messages has the index of migration 2.
--- part: age_index
-NOT EXISTS (
-    SELECT FROM unnest(ARRAY[to_regclass('inbox_messages')] || ARRAY(SELECT relid FROM pg_partition_tree(to_regclass('inbox_messages')))) AS t(id)
-    WHERE (SELECT relkind FROM pg_catalog.pg_class WHERE oid = t.id) = 'r' AND NOT EXISTS (
-        SELECT FROM pg_catalog.pg_index AS i
-        WHERE i.indrelid = t.id AND i.indisvalid
-          AND (SELECT m.amname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_am AS m ON m.oid = c.relam WHERE c.oid = i.indexrelid) = 'btree'
-          AND (SELECT a.attname FROM pg_catalog.pg_attribute AS a WHERE a.attrelid = i.indrelid AND a.attnum = i.indkey[0]) = 'recorded_at'
-          AND coalesce(replace(pg_get_expr(i.indpred, i.indrelid), '"', ''), '') IN ('', '(state = ''p''::char)') OFFSET 0))
-
 -- Whether the stored row u is dead or in a retry queue.
 -- part: unhandled
 (u.state = 'dead' OR {is_retry_queue u.consumer})
 
--- True if no dead or retrying message needs the idempotency key of the inbox row h. It requires
+-- True if no dead or retrying message needs the idempotency key of the inbox row h. It reads
 -- inbox_stored_failed_key.
 -- part: key_unneeded
 (h.idempotency_key IS NULL OR (
@@ -55,23 +44,6 @@ NOT EXISTS (
            AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id OFFSET 0)) IS TRUE
     ORDER BY {other_id u} LIMIT 1) IS NULL)
 
--- Ends a WITH clause, and deletes the expired inbox rows h that meet the condition {1}.
--- part: delete_inbox
-old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
-    WHERE state = 'p' AND recorded_at >= {cursor $3} AND recorded_at < {time $1} AND {1} AND {not_stored_formerly}
-    ORDER BY recorded_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
-)
-{delete_old inbox_messages}
-RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id
-
--- Finds the first row h that meets the condition {1}, among 1,000 expired inbox rows.
--- part: oldest_inbox
-SELECT {micros h.recorded_at} FROM (
-    SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages
-    WHERE {age_index} AND state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < {time $1} ORDER BY recorded_at LIMIT 1000) AS h
-WHERE {1} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1
-
 -- Joins the rows o of the queue {1} to the messages g in $1. The conditions avoid =, so that the only
 -- possible join is one index lookup per message.
 -- part: of_gone
@@ -79,10 +51,6 @@ USING json_to_recordset($1::text::json) AS g(consumer text, id text) WHERE o.con
 
 -- name: clock
 SELECT {micros now()};
-
--- If the result is false, the store runs purge in inbox.sql instead of delete_inbox.
--- name: has_age_index
-SELECT {age_index};
 
 -- Deletes a chunk of processed inbox rows. Additional columns: consumer, message ID.
 --
@@ -94,7 +62,13 @@ SELECT {age_index};
 --   - That message has the row's message ID and is stored under the consumer's former name (see
 --     not_stored_formerly in parts.sql).
 -- name: delete_inbox
-WITH {delete_inbox {key_unneeded}};
+WITH old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
+    WHERE state = 'p' AND recorded_at >= {cursor $3} AND recorded_at < {time $1} AND {key_unneeded} AND {not_stored_formerly}
+    ORDER BY recorded_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old inbox_messages}
+RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id;
 
 -- Deletes the failure records, dead rows and stripped rows of messages whose inbox rows were just
 -- deleted. Without the inbox row, a replay would handle such a message again.
@@ -102,38 +76,52 @@ WITH {delete_inbox {key_unneeded}};
 -- Arguments: $1 JSON array of {consumer, id}.
 -- name: delete_related
 WITH failed AS (DELETE FROM inbox_failures AS o {of_gone g.consumer})
-DELETE FROM inbox_stored AS o {of_gone g.consumer} AND (o.state = 'dead' OR o.finished_at = 'epoch') IS TRUE;
+DELETE FROM inbox_stored AS o {of_gone g.consumer} AND (o.state = 'dead' OR o.stripped) IS TRUE;
 
 -- Like delete_related, for the rows in retry queues.
 -- name: delete_retries
 DELETE FROM inbox_stored AS o {of_gone {retry_queue g.consumer}};
 
--- Like list_copies in lifecycle.sql, but reads only copies. It is fast only with inbox_stored_failed_key.
+-- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
+-- hold a message with another ID.
 -- name: copies
 SELECT consumer, message_id, metadata FROM inbox_stored AS u
 WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE ORDER BY {other_id u}, idempotency_key;
 
--- Locks a chunk of processed stored messages that are not stripped, for strip and delete_expired in
--- inbox_cancel.sql. The additional column is 1 if the row has a mark that counts and its message has
--- an inbox row. Marks count only if their table is in the schema of inbox_stored.
+-- Locks a chunk of finished rows of inbox_stored that are not stripped, for strip and delete_expired. The
+-- additional column is 1 if the message is canceled or erased and has an inbox row.
 --
--- Arguments: $4 sequence number of the cursor.
+-- Arguments: $4 sequence number of the cursor, $5 state.
 -- name: lock_stored
-SELECT {micros o.finished_at}, o.seq, coalesce((
-    SELECT (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
-    FROM inbox_stored_marks AS k
-    WHERE k.seq = o.seq AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}')
-      AND (SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
-           WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_marks')))), 0)
+SELECT {micros o.finished_at}, o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN {inbox_rows} ELSE 0 END
 FROM inbox_stored AS o
-WHERE o.state = 'processed' AND (o.finished_at, o.seq) >= ({time greatest($3::bigint, 1)}, $4::bigint) AND o.finished_at < {time $1}
+WHERE o.state = $5::text AND o.stripped = false AND (o.finished_at, o.seq) >= ({cursor $3}, $4::bigint) AND o.finished_at < {time $1}
 ORDER BY o.finished_at, o.seq LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED;
 
--- Arguments: $4 sequence number of the cursor, $5 state ('processed' or 'dead').
--- name: delete_stored
+-- The number of inbox rows of the stored row o.
+-- part: inbox_rows
+(SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+
+-- Removes the content of rows that must keep recording a cancellation or an erasure. delete_related deletes them.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: strip
+UPDATE inbox_stored
+SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, stripped = true
+WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
+
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: delete_expired
+DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
+
+-- Deletes a chunk of stripped rows that have no inbox row.
+--
+-- Arguments: $4 sequence number of the cursor, $5 state.
+-- name: delete_stripped
 WITH old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM inbox_stored
-    WHERE state = $5::text AND state IN ('processed', 'dead') AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
+    SELECT tableoid AS part, ctid AS place FROM inbox_stored AS o
+    WHERE state = $5::text AND stripped = true AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
+      AND {inbox_rows} = 0
     ORDER BY finished_at, seq LIMIT $2::bigint FOR UPDATE SKIP LOCKED
 )
 {delete_old inbox_stored} RETURNING {micros m.finished_at}, m.seq;
@@ -145,11 +133,11 @@ WITH old AS MATERIALIZED (
 )
 {delete_old inbox_failures} RETURNING {micros m.last_failed_at}, 0;
 
--- Arguments: $4 sequence number of the cursor, $5 state ('forwarded' or 'dead').
+-- Arguments: $4 sequence number of the cursor, $5 state.
 -- name: delete_outbox
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM outbox_messages
-    WHERE state = $5::text AND state IN ('forwarded', 'dead') AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
+    WHERE state = $5::text AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
     ORDER BY finished_at, seq LIMIT $2::bigint FOR UPDATE SKIP LOCKED
 )
 {delete_old outbox_messages} RETURNING {micros m.finished_at}, m.seq;
@@ -179,16 +167,19 @@ WITH latest AS MATERIALIZED (
 )
 {delete_old inbox_schema_activity} RETURNING {micros m.minute_at}, 0;
 
--- Without the indexes of migration 5, rows with an idempotency key are ignored.
+-- Examines 1,000 expired inbox rows.
 -- name: oldest_inbox
-{oldest_inbox {key_unneeded}};
+SELECT {micros h.recorded_at} FROM (
+    SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages
+    WHERE state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < {time $1} ORDER BY recorded_at LIMIT 1000) AS h
+WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 
 -- Stripped rows are ignored.
 --
 -- Arguments: $3 state.
 -- name: oldest_stored
 SELECT {micros finished_at} FROM inbox_stored
-WHERE state = $3::text AND state IN ('processed', 'dead') AND finished_at >= {time greatest($2::bigint, 1)} AND finished_at < {time $1}
+WHERE state = $3::text AND stripped = false AND finished_at >= {cursor $2} AND finished_at < {time $1}
 ORDER BY finished_at LIMIT 1;
 
 -- name: oldest_failure
@@ -198,5 +189,5 @@ ORDER BY last_failed_at LIMIT 1;
 -- Arguments: $3 state.
 -- name: oldest_outbox
 SELECT {micros finished_at} FROM outbox_messages
-WHERE state = $3::text AND state IN ('forwarded', 'dead') AND finished_at >= {cursor $2} AND finished_at < {time $1}
+WHERE state = $3::text AND finished_at >= {cursor $2} AND finished_at < {time $1}
 ORDER BY finished_at LIMIT 1;

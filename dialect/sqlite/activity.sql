@@ -17,11 +17,3 @@ SELECT name, (SELECT {now}) / (60000000 * minutes) - minute_at / (60000000 * min
 FROM inbox_schema_activity WHERE box = ?1 AND {selective minutes = ?2} AND minute_at > {now} - ?2 * ?3 * 60000000
 UNION ALL
 SELECT name, 0, 0, 0, 0, max(active_at) FROM inbox_schema_activity WHERE box = ?1 AND {selective minutes = 60} GROUP BY name;
-
--- name: purge
-DELETE FROM inbox_schema_activity
-WHERE {selective box = ?1} AND (minutes, minute_at, name) IN (
-    SELECT a.minutes, a.minute_at, a.name FROM inbox_schema_activity AS a
-    CROSS JOIN (SELECT name, max(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = ?1 AND {selective minutes = 60} GROUP BY name) AS l
-    WHERE {selective a.box = ?1} AND a.minutes IN (1, 60) AND a.minute_at < {now} - ?2 AND l.name = a.name AND a.minute_at < l.minute_at
-    LIMIT ?3);

@@ -71,38 +71,6 @@ ORDER BY last_failed_at DESC, attempts DESC, place DESC LIMIT ?5;
 (?1 = '' OR +f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0) AND f.last_failed_at <= {now} - ?4
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
 
--- Deletes the dead copies of messages whose inbox rows were just purged. These messages were
--- processed after they had failed. Without the inbox row, a dead copy would be listed as dead
--- again, and a replay would handle the message twice.
--- It also deletes their stripped rows; see strip in inbox_cancel.sql.
---
--- Arguments: ?1 JSON array of {consumer, id}.
--- name: purge_rest
-DELETE FROM inbox_stored AS o
-WHERE {seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = g.value ->> 'consumer' AND s.message_id = g.value ->> 'id')
-                  FROM json_each(?1) AS g)
-  AND (state = 'dead' OR finished_at = 0);
-
--- Deletes the failure records of messages whose inbox rows were just purged. It is separate from
--- purge_rest because a SQLite statement writes only one table.
---
--- Arguments: ?1 JSON array of {consumer, id}.
--- name: purge_rest_failures
-DELETE FROM inbox_failures
-WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = g.value ->> 'consumer' AND f.message_id = g.value ->> 'id')
-                FROM json_each(?1) AS g);
-
--- Deletes failure records whose last failure is older than the retention, oldest first.
---
--- Arguments: ?1 retention in microseconds, ?2 maximum number of rows to delete.
--- name: purge_failures
-DELETE FROM inbox_failures
-WHERE rowid IN (
-    SELECT rowid FROM inbox_failures
-    WHERE last_failed_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?1
-    ORDER BY last_failed_at
-    LIMIT ?2);
-
 -- Deletes a message's inbox row, so that later deliveries are not treated as duplicates. Usually
 -- the begin statement inserted that row earlier in the same transaction.
 --

@@ -68,21 +68,6 @@ SELECT 1 FROM inbox_messages
 WHERE consumer = ?1 AND tenant_id > '' AND idempotency_key IS NOT NULL
 ORDER BY tenant_id, idempotency_key LIMIT 1;
 
--- Deletes processed or dead stored messages that finished longer ago than the retention, oldest
--- first.
---
--- Arguments:
---   ?1  state ('processed' or 'dead')
---   ?2  retention in microseconds
---   ?3  maximum number of rows to delete
--- name: purge_stored
-DELETE FROM inbox_stored AS o
-WHERE {seq o} IN (
-    SELECT seq FROM inbox_stored
-    WHERE state = ?1 AND state IN ('processed', 'dead') AND finished_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?2
-    ORDER BY finished_at
-    LIMIT ?3);
-
 -- Returns the schema version.
 -- name: version
 SELECT max(version) FROM inbox_schema;

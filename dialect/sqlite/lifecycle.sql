@@ -128,15 +128,6 @@ WHERE o.consumer = ?1 AND o.message_id = ?2 AND (?8 OR o.payload <> ?4) AND NOT 
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored WHERE {selective consumer = ?1} AND message_id >= ?2 AND message_id < ?3;
 
--- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
--- hold a message with another ID.
--- name: list_copies
-WITH RECURSIVE {queues}
-SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE {selective state = 'dead'} AND state IN ('processed', 'dead') AND {other_id o}
-UNION ALL
-SELECT consumer, message_id, metadata FROM queues AS q CROSS JOIN inbox_stored AS o
-WHERE {is_retry_queue q.name} AND {selective o.consumer = q.name} AND {other_id o};
-
 -- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
 -- It runs in the transaction of an intake.
 --

@@ -330,21 +330,6 @@ FROM (SELECT value ->> 'seq' AS seq, value ->> 'lease_token' AS lease_token, val
 WHERE {seq o} = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING seq;
 
--- Deletes published or dead rows that finished longer ago than the retention, oldest first.
---
--- Arguments:
---   ?1  state ('forwarded' or 'dead')
---   ?2  retention in microseconds
---   ?3  maximum number of rows to delete
--- name: purge
-DELETE FROM outbox_messages AS o
-WHERE {seq o} IN (
-    SELECT seq FROM outbox_messages
-    WHERE state = ?1 AND state IN ('forwarded', 'dead')
-      AND finished_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?2
-    ORDER BY finished_at
-    LIMIT ?3);
-
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --

@@ -52,7 +52,7 @@ substr({1}.consumer, instr({1}.consumer, '/') + 1)
 -- True if the queue {1} of inbox_stored has no unprocessed copy of the message h. The alias h is
 -- the inbox_messages row that the purge statement is about to delete.
 -- part: not_in_queue
-(SELECT 1 FROM inbox_stored AS f WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state <> 'processed') IS NULL
+(SELECT 1 FROM inbox_stored AS f WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state NOT IN ('processed', 'canceled')) IS NULL
 
 -- A condition that the inbox row h must meet to be purged. After a consumer is renamed from
 -- "handler" to "service/handler", a dead or retrying copy of a processed message may remain in

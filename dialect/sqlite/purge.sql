@@ -1,8 +1,5 @@
 -- Statements that purge from a cursor and measure the purge's lag, for SQLite. The PostgreSQL file
 -- documents their arguments and results.
---
--- SQLite removes index entries immediately, so only the purges that pass over retained rows need a
--- cursor.
 
 -- part: cursor
 iif({1} > 0, {1}, -9223372036854775807)
@@ -24,38 +21,86 @@ iif({1} > 0, {1}, -9223372036854775807)
 -- part: in_old
 rowid IN (SELECT id FROM old) AND {1} BETWEEN (SELECT min(at) FROM old) AND (SELECT max(at) FROM old)
 
--- Ends a WITH clause, and deletes the expired inbox rows h that meet the condition {1}.
--- part: delete_inbox
-old AS MATERIALIZED (
-    SELECT rowid AS id, recorded_at AS at FROM inbox_messages AS h
-    WHERE state = 'p' AND recorded_at >= {cursor ?3} AND recorded_at < ?1 AND {not_stored_formerly} AND {1}
-    ORDER BY recorded_at LIMIT ?2
-)
-DELETE FROM inbox_messages WHERE {in_old recorded_at}
-RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id
+-- Selects a chunk of finished rows o in the state ?5.
+-- part: finished_chunk
+{selective o.state = ?5} AND o.finished_at >= {cursor ?3} AND o.finished_at < ?1 AND (o.finished_at > {cursor ?3} OR +o.seq >= ?4)
+ORDER BY o.finished_at, o.seq LIMIT ?2
 
--- Finds the first row h that meets the condition {1}, among 1,000 expired inbox rows.
--- part: oldest_inbox
-SELECT CAST(h.recorded_at AS INTEGER) FROM (
-    SELECT recorded_at, state, consumer, message_id, idempotency_key FROM inbox_messages
-    WHERE recorded_at >= {cursor ?2} AND recorded_at < ?1 ORDER BY recorded_at LIMIT 1000) AS h
-WHERE h.state = 'p' AND {1} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1
+-- The number of inbox rows of the stored row o.
+-- part: inbox_rows
+(SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
--- Selects the rows in the state ?3 from a partial index on the states {1}. The estimates make the
--- planner search the index for ?3, instead of searching it for both states and sorting.
--- part: in_state
-likelihood(state = ?3, 0.0) AND likelihood(state IN ({1}), 1.0)
+-- Whether the row o is in the queue {1} and has a message g of ?1.
+-- part: of_gone
+{seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = {1} AND s.message_id = g.value ->> 'id') FROM json_each(?1) AS g)
 
 -- name: clock
 SELECT {now};
 
 -- name: delete_inbox
-WITH {delete_inbox {key_unneeded}};
+WITH old AS MATERIALIZED (
+    SELECT rowid AS id, recorded_at AS at FROM inbox_messages AS h
+    WHERE state = 'p' AND recorded_at >= {cursor ?3} AND recorded_at < ?1 AND {not_stored_formerly} AND {key_unneeded}
+    ORDER BY recorded_at LIMIT ?2
+)
+DELETE FROM inbox_messages WHERE {in_old recorded_at}
+RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id;
 
--- Without the index, the store prefers list_copies, which a custom dialect can lack.
+-- name: delete_related
+DELETE FROM inbox_stored AS o WHERE {of_gone g.value ->> 'consumer'} AND (state = 'dead' OR stripped);
+
+-- Deletes the failure records for delete_related, because a SQLite statement writes only one table.
+-- name: delete_related_failures
+DELETE FROM inbox_failures
+WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = g.value ->> 'consumer' AND f.message_id = g.value ->> 'id')
+                FROM json_each(?1) AS g);
+
+-- name: delete_retries
+DELETE FROM inbox_stored AS o WHERE {of_gone {retry_queue (g.value ->> 'consumer')}};
+
 -- name: copies
 SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
 WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
+
+-- name: lock_stored
+SELECT CAST(o.finished_at AS INTEGER), o.seq, iif(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
+FROM inbox_stored AS o INDEXED BY inbox_stored_finished WHERE o.stripped = 0 AND {finished_chunk};
+
+-- name: strip
+UPDATE inbox_stored AS o
+SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, stripped = 1
+WHERE {listed ?1};
+
+-- name: delete_expired
+DELETE FROM inbox_stored AS o WHERE {listed ?1};
+
+-- name: delete_stripped
+DELETE FROM inbox_stored AS gone WHERE {seq gone} IN (
+    SELECT o.seq FROM inbox_stored AS o INDEXED BY inbox_stored_finished WHERE o.stripped = 1 AND {inbox_rows} = 0 AND {finished_chunk})
+RETURNING CAST(finished_at AS INTEGER), seq;
+
+-- name: delete_failures
+WITH old AS MATERIALIZED (
+    SELECT rowid AS id, last_failed_at AS at FROM inbox_failures
+    WHERE last_failed_at >= {cursor ?3} AND last_failed_at < ?1 ORDER BY last_failed_at LIMIT ?2
+)
+DELETE FROM inbox_failures WHERE {in_old last_failed_at}
+RETURNING CAST(last_failed_at AS INTEGER), 0;
+
+-- name: delete_outbox
+DELETE FROM outbox_messages AS gone WHERE {seq gone} IN (
+    SELECT o.seq FROM outbox_messages AS o INDEXED BY outbox_messages_finished WHERE {finished_chunk})
+RETURNING CAST(finished_at AS INTEGER), seq;
+
+-- name: delete_counts
+DELETE FROM inbox_schema_activity
+WHERE {selective box = ?4} AND {selective minutes = ?5} AND (minute_at, name) IN (
+    SELECT a.minute_at, a.name FROM inbox_schema_activity AS a
+    CROSS JOIN (SELECT name, max(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = ?4 AND {selective minutes = 60} GROUP BY name) AS l
+    WHERE {selective a.box = ?4} AND a.minutes = ?5 AND a.minute_at >= {cursor ?3} AND a.minute_at < ?1
+      AND l.name = a.name AND a.minute_at < l.minute_at
+    ORDER BY a.minute_at LIMIT ?2)
+RETURNING CAST(minute_at AS INTEGER), 0;
 
 -- The + makes the planner use the index on failed_at instead of the primary key.
 -- name: delete_attempts
@@ -67,16 +112,19 @@ DELETE FROM inbox_schema_attempts WHERE {in_old failed_at}
 RETURNING CAST(failed_at AS INTEGER), 0;
 
 -- name: oldest_inbox
-{oldest_inbox {key_unneeded}};
+SELECT CAST(h.recorded_at AS INTEGER) FROM (
+    SELECT recorded_at, state, consumer, message_id, idempotency_key FROM inbox_messages
+    WHERE recorded_at >= {cursor ?2} AND recorded_at < ?1 ORDER BY recorded_at LIMIT 1000) AS h
+WHERE h.state = 'p' AND {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 
 -- name: oldest_stored
-SELECT CAST(finished_at AS INTEGER) FROM inbox_stored
-WHERE {in_state 'processed', 'dead'} AND finished_at >= max(?2, 1) AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
+SELECT CAST(finished_at AS INTEGER) FROM inbox_stored INDEXED BY inbox_stored_finished
+WHERE state = ?3 AND stripped = 0 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
 
 -- name: oldest_failure
 SELECT CAST(last_failed_at AS INTEGER) FROM inbox_failures WHERE last_failed_at >= {cursor ?2} AND last_failed_at < ?1
 ORDER BY last_failed_at LIMIT 1;
 
 -- name: oldest_outbox
-SELECT CAST(finished_at AS INTEGER) FROM outbox_messages
-WHERE {in_state 'forwarded', 'dead'} AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
+SELECT CAST(finished_at AS INTEGER) FROM outbox_messages INDEXED BY outbox_messages_finished
+WHERE state = ?3 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;

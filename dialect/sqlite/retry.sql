@@ -164,15 +164,6 @@ WHERE {seq o} IN (SELECT g.value ->> 'seq' FROM json_each(?1) AS g) AND state = 
 -- name: unpostpone
 DELETE FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
--- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
--- the inbox row, such a copy would be handled again.
---
--- Arguments: ?1 JSON array of {consumer, id}, ?2 suffix of retry queue names.
--- name: purge_waiting
-DELETE FROM inbox_stored AS o
-WHERE {seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = (g.value ->> 'consumer') || ?2 AND s.message_id = g.value ->> 'id')
-                  FROM json_each(?1) AS g);
-
 -- Returns one page of unfinished messages in sequence order: the messages in retry queues, and the
 -- messages stored by Accept that have failed. A message in a retry queue may not have failed
 -- itself, but be blocked by an earlier message with its ordering key. A row is omitted if another

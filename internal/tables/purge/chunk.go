@@ -13,9 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// File is the dialect's file with the purge statements. Load it into a separate sqlrun.Runner. A custom dialect can
-// inherit the file but lack the SQL fragments ("parts") that it includes. Loading then fails, which would make a
-// shared runner fail all its other statements too. A separate runner merely has no statements.
+// File is the dialect's file with the purge statements.
 const File = "purge.sql"
 
 // A Cursor is a position in the order in which rows expire. The zero value precedes all rows.
@@ -83,6 +81,20 @@ func (c *Chunk) DeleteAndScan(
 	}
 
 	return n, err
+}
+
+// A DeleteFunc deletes a chunk, and returns the number of rows.
+type DeleteFunc func(context.Context, *Chunk) (int64, error)
+
+// InNewTx returns a function that runs fn in a new transaction of db.
+func InNewTx(db *sqlrun.Runner, fn DeleteFunc) DeleteFunc {
+	return func(ctx context.Context, c *Chunk) (n int64, err error) {
+		err = db.InNewTx(ctx, func(ctx context.Context) (err error) {
+			n, err = fn(ctx, c)
+			return err
+		})
+		return n, err
+	}
 }
 
 // DeleteUsedSequenceNumbers deletes the used rows of the table from which MySQL allocates sequence numbers. That table

@@ -21,7 +21,7 @@ type Kind struct {
 	Name      string
 	Retention time.Duration // the age at which a row expires; rows are retained indefinitely if it is not positive
 	// Delete deletes a chunk in a separate transaction, and returns the number of rows.
-	Delete func(context.Context, *Chunk) (int64, error)
+	Delete DeleteFunc
 	// OldestStatement is the statement that returns the time of the oldest deletable row, for [Series.Lag]. It searches
 	// between two times, its first arguments: the cutoff of the retention and the cursor. Args are its further
 	// arguments.
@@ -183,12 +183,6 @@ func (p LagFunc) WithRetention(retention Retention) func(context.Context) (time.
 // transaction. The search starts at each kind's cursor, so that it skips the index entries of the rows that the purge
 // has deleted. It therefore does not see a row that the purge has left behind a cursor.
 func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
-	// db runs purge.sql. Its statement clock returns the database's time in microseconds. A custom dialect without that
-	// file cannot measure the lag.
-	if !db.Has("clock") {
-		return 0, nil
-	}
-
 	err = db.InReadTx(ctx, func(ctx context.Context) error {
 		lag = 0 // the transaction may be retried
 
@@ -205,9 +199,9 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 			cutoff := now - kind.Retention.Microseconds()
 			args := append([]any{cutoff, s.progressOf(kind.Name).next.At}, kind.Args...)
 
-			// oldest keeps this value, which means no lag, if there is no row or no such statement.
+			// oldest keeps this value, which means no lag, if there is no row.
 			oldest := cutoff
-			_, err := db.Row(ctx, db.FirstAvailable(kind.OldestStatement), args, &oldest)
+			_, err := db.Row(ctx, kind.OldestStatement, args, &oldest)
 			lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
 			if err != nil {
 				return err
