@@ -35,7 +35,7 @@ const (
 )
 
 var (
-	claimVariants = []string{"claim_bounded", "claim_bounded_indexed", "claim_marked", "claim_due_keys"}
+	claimVariants = []string{"claim_bounded", "claim_marked", "claim_due_keys"}
 	fileOf        = map[string]string{stored: "stored.", outbox: "outbox."}
 )
 

@@ -69,7 +69,9 @@ type row struct {
 
 func (r row) String() string { return r.table + " " + r.queue + " " + r.id }
 func (r row) leased() bool   { return r.state == "leased" || r.state == recordLeased }
-func (r row) finished() bool { return r.state == "processed" || r.state == "dead" }
+func (r row) finished() bool {
+	return r.state == "processed" || r.state == "canceled" || r.state == "dead"
+}
 
 type database struct {
 	*harness.Database

@@ -16,7 +16,7 @@ import (
 )
 
 // retentionHours has the retention of each state that expires. "failing" stands for a failure count.
-var retentionHours = map[string]int{recordProcessed: 10, "processed": 20, "dead": 30, "failing": 30}
+var retentionHours = map[string]int{recordProcessed: 10, "processed": 20, "canceled": 20, "dead": 30, "failing": 30}
 
 // chunkSize is the maximum number of rows that one call of Purge deletes.
 type chunkSize int
@@ -45,7 +45,7 @@ func (d database) purge(t *testing.T, size chunkSize) (changes []string) {
 }
 
 func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
-	queued := []string{"accepted", "leased", "processed", "dead"}
+	queued := []string{"accepted", "leased", "processed", "canceled", "dead"}
 	statesByTable := map[string][]string{
 		dedup:    {recordAccepted, recordLeased, recordProcessed},
 		stored:   queued,
@@ -132,7 +132,7 @@ func (p *purgePlan) add(o overlap) {
 		p.rows = append(p.rows, count)
 
 		hasFormerName := strings.HasSuffix(o.consumer, "/"+o.owner)
-		retained = hasFormerName && o.state != "processed"
+		retained = hasFormerName && !slices.Contains([]string{"processed", "canceled"}, o.state)
 
 		if o.owner == o.consumer {
 			p.deletedRelated = append(p.deletedRelated, "-"+count.String())
@@ -162,7 +162,7 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 	plan := purgePlan{rows: slices.Clone(copies)}
 	for _, consumer := range []string{"c", "s/x/c"} {
 		for _, owner := range []string{"b", "c", "x/c", "s/x/c"} {
-			for _, state := range []string{"accepted", "processed", "dead", "retry"} {
+			for _, state := range []string{"accepted", "processed", "canceled", "dead", "retry"} {
 				for _, shares := range []string{"id", "key", "key but is handled"} {
 					plan.add(overlap{consumer: consumer, owner: owner, state: state, shares: shares})
 				}
@@ -173,14 +173,10 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 	onEachDatabase(t, plan.rows, func(t *testing.T, d database) {
 		d.subtest(t, "dead copies under another ID", func(tx transaction) {
 			want := []string{"c:copy1:" + copies[1].metadata, "c:copy3:" + copies[3].metadata}
-			for _, name := range []string{"lifecycle.list_copies", "purge.copies", "purge.copies_indexed"} {
-				if d.text(tx.t, name) != "" {
-					requireSame(tx.t, want, tx.run(name, args{}), name)
-				}
-			}
+			requireSame(tx.t, want, tx.run("purge.copies", args{}))
 		})
 
-		d.subtest(t, "variant without indexes", func(tx transaction) {
+		d.subtest(t, "deduplication records", func(tx transaction) {
 			before := tx.snapshot()
 
 			tx.run("purge.delete_inbox", args{"cutoff": micros(-10), "limit": 1000, "cursor": 0})
@@ -196,36 +192,35 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 }
 
 // The row of a canceled or erased message is stripped instead of deleted while it has a deduplication record.
-func TestA18_PurgeStripsOnlyMarkedRows(t *testing.T) {
+func TestA18_PurgeStripsOnlyCanceledAndErasedRows(t *testing.T) {
 	var rows []row
-	for _, id := range []string{"canceled", "erased", "unmarked", "canceled-earlier", "new-payload", "new-metadata"} {
+	for id, state := range map[string]string{"canceled": "canceled", "erased": "processed", "handled": "processed"} {
 		rows = append(rows,
-			row{table: stored, queue: "c", id: id, state: "processed", at: -25},
+			row{table: stored, queue: "c", id: id, state: state, at: -25},
 			row{table: dedup, queue: "c", id: id, state: recordProcessed},
 		)
 	}
 
 	// Only another consumer has a record of this message.
 	rows = append(rows,
-		row{table: stored, queue: "c", id: "forgotten", state: "processed", at: -25},
+		row{table: stored, queue: "c", id: "forgotten", state: "canceled", at: -25},
 		row{table: dedup, queue: "b", id: "forgotten", state: recordProcessed},
 	)
 
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
-		const mark = "INSERT INTO inbox_stored_marks (seq, %s) SELECT seq, '%s' FROM inbox_stored WHERE message_id IN (%s)"
-		d.exec(t, fmt.Sprintf(mark, "canceled_at", d.time(-25), "'canceled', 'forgotten'"))
-		d.exec(t, fmt.Sprintf(mark, "canceled_at", d.time(-26), "'canceled-earlier'"))
-		d.exec(t, fmt.Sprintf(mark, "erased_at", d.time(-25), "'erased', 'new-payload', 'new-metadata'"))
-		d.exec(t, "UPDATE inbox_stored SET payload = 'new' WHERE message_id = 'new-payload'")
-		d.exec(t, `UPDATE inbox_stored SET metadata = '{"a":"b"}' WHERE message_id = 'new-metadata'`)
+		d.exec(t, "UPDATE inbox_stored SET erased_at = finished_at WHERE message_id = 'erased'")
 
-		stripped := expand("~stored:canceled ~stored:erased")
-		deleted := expand("-stored:unmarked -stored:canceled-earlier -stored:new-payload -stored:new-metadata -stored:forgotten")
-		requireSame(t, slices.Concat(stripped, deleted), d.purge(t, chunkSize(2)))
+		want := expand("~stored:canceled ~stored:erased -stored:handled -stored:forgotten")
+		requireSame(t, want, d.purge(t, chunkSize(2)))
+		require.Empty(t, d.purge(t, chunkSize(2)), "a stripped row remains while it has a record")
 
 		// A stripped row expires with its record.
 		d.exec(t, "UPDATE inbox_messages SET recorded_at = '"+d.time(-15)+"' WHERE message_id = 'canceled'")
 		requireSame(t, expand("-stored:canceled -dedup:canceled"), d.purge(t, chunkSize(2)))
+
+		// It also expires if another transaction has purged its record without seeing that it was stripped.
+		d.exec(t, "DELETE FROM inbox_messages WHERE message_id = 'erased'")
+		requireSame(t, expand("-stored:erased"), d.purge(t, chunkSize(1)))
 	})
 }
 

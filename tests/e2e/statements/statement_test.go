@@ -43,7 +43,6 @@ var signatures = map[string]signature{
 	"leased.renew_lease":    {params: "consumer id token duration"},
 
 	"lifecycle.failing_for":   {params: "consumer id", columns: 1},
-	"lifecycle.list_copies":   {columns: 3},
 	"lifecycle.lock_record":   {params: "seq token", columns: 8},
 	"lifecycle.retry_leased":  {params: "consumer id seq token", columns: 1},
 	"lifecycle.update_record": {params: "seq queue state tenant key metadata error failures delay"},
@@ -55,9 +54,8 @@ var signatures = map[string]signature{
 	"outbox.remove_claims":    {params: "leases", columns: 1},
 	"outbox.renew":            {params: "leases duration", columns: 1},
 
-	"purge.copies":         {columns: 3},
-	"purge.copies_indexed": {columns: 3},
-	"purge.delete_inbox":   {params: "cutoff limit cursor", columns: 4},
+	"purge.copies":       {columns: 3},
+	"purge.delete_inbox": {params: "cutoff limit cursor", columns: 4},
 
 	"retry.behind":        {params: "queue id topic payload metadata tenant key orderingKey"},
 	"retry.find_stored":   {params: "queue consumer orderingKeys ids", columns: 2},

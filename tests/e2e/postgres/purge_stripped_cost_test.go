@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// F3: the statements read neither the rows that remain for their marks, nor other messages.
+// F3: the statements read neither the stripped rows, nor other messages.
 func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 	t.Parallel()
 
@@ -19,15 +19,14 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 
 	_, err := db.Exec(`
 		ALTER TABLE inbox_stored SET (autovacuum_enabled = false);
-		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, finished_at)
-		SELECT 'billing', '', i, '', '{}', 'processed', CASE WHEN i % 2 = 0 THEN 'epoch' ELSE now() - interval '2 days' END FROM generate_series(1, 20000) AS i;
-		INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, now() FROM inbox_stored;
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, finished_at, stripped)
+		SELECT 'billing', '', i, '', '{}', 'canceled', now() - interval '2 days', i % 2 = 0 FROM generate_series(1, 20000) AS i;
 		INSERT INTO inbox_messages (consumer, message_id) SELECT consumer, message_id FROM inbox_stored;
 		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, lease_token, lease_until)
 		SELECT 'billing', '', 'claimed ' || i, '', '{}', 'leased', 'host (claimed)', 'r', now() FROM generate_series(1, 2000) AS i`)
 	require.NoError(t, err)
 
-	for _, statistics := range []string{"SELECT 1", "ANALYZE inbox_stored, inbox_stored_marks, inbox_messages"} {
+	for _, statistics := range []string{"SELECT 1", "ANALYZE inbox_stored, inbox_messages"} {
 		_, err = db.Exec(statistics)
 		require.NoError(t, err)
 
@@ -37,11 +36,9 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 		}{
 			{"fence.sql", "start", []any{rows + 1, "r", " (claimed)"}},
 			{"inbox_cancel.sql", "unclaim", []any{rows + 1, " (claimed)"}},
-			{"purge.sql", "lock_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0}},
-			{"inbox_cancel.sql", "strip", []any{"[1, 3]"}},
-			{"inbox_cancel.sql", "delete_expired", []any{"[1, 3]"}},
-			{"inbox_cancel.sql", "sweep", []any{0, chunk}},
-			{"inbox_cancel.sql", "purge_stripped", []any{"[2, 4]"}},
+			{"purge.sql", "lock_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0, "canceled"}},
+			{"purge.sql", "strip", []any{"[1, 3]"}},
+			{"purge.sql", "delete_expired", []any{"[1, 3]"}},
 			{"purge.sql", "delete_related", []any{`[{"consumer": "billing", "id": "2"}]`}},
 			{"outbox_erase.sql", "lock", []any{"5000ms", "[1, 3]"}},
 		} {
@@ -56,7 +53,7 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 			p := fixture.ExplainAfter(t, db, before, queries[c.name], c.args...)
 			require.LessOrEqual(t, p.Rows, 4.*chunk, "%s after %s: %v", c.name, statistics, p.By)
 
-			for _, table := range []string{"inbox_stored", "inbox_stored_marks", "inbox_messages"} {
+			for _, table := range []string{"inbox_stored", "inbox_messages"} {
 				require.NotContains(t, p.Sequential, table, "%s after %s", c.name, statistics)
 			}
 		}
