@@ -16,33 +16,19 @@ import (
 // count. This file reads each row as a fact, and derives from them the findings that Find reports, normally one
 // state per consumer. Cancel and Erase base their decisions on the same facts.
 //
-// A canceled or erased message is stored as processed, so that its duplicates are skipped. Only its mark, a row in
-// inbox_stored_marks, tells it from a message that a handler has processed.
+// The inbox row of a canceled or erased message says processed, so that its duplicates are skipped. Only its stored
+// row tells it from a message that a handler has processed.
 
 // sqlFacts reads all rows about a message, across the inbox's tables. It changes and locks nothing.
 type sqlFacts struct {
-	db    *sqlrun.Runner
-	marks *optional.Feature // inbox_cancel.sql
+	db *sqlrun.Runner
 
-	// These name the statements that find rows with derived IDs; see facts_copies.go. They are [sqlrun.NoStatement] if the
-	// dialect lacks them.
-	findCopies, reusedQueues string
-	errNoMessageRows         error // set if the dialect cannot support readMessageRows
+	marks            *optional.Feature
+	errNoMessageRows error
 }
 
 func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
-	s := &sqlFacts{
-		db:               db,
-		marks:            optional.New(db.Work(), "inbox_cancel.sql"),
-		findCopies:       db.FirstAvailable("find_copies"),
-		errNoMessageRows: errUnlessSupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
-	}
-
-	// reused_queues only lists the queues in which find_reused then searches, so it is useless without that statement.
-	if db.Has("find_reused") {
-		s.reusedQueues = db.FirstAvailable("reused_queues")
-	}
-	return s
+	return &sqlFacts{db: db, marks: optional.New(db.Work(), "inbox_cancel.sql")}
 }
 
 // The tables that a fact can come from, as the statement find_message names them.
@@ -59,22 +45,27 @@ type fact struct {
 	queue string // the consumer, or one of its queues
 	state string // such as inboxLeased or storedLeased; the tables share no values, and a failure count has ""
 	inbox.Finding
-	isOriginal     bool             // the row is the saved original of an edited message
-	at, finishedAt time.Time        // at is when an inbox row was recorded, a stored row is due, or the message last failed
-	canceledAt     time.Time        // zero unless the row is marked as canceled
+	isOriginal     bool      // the row is the saved original of an edited message
+	at, finishedAt time.Time // at is when an inbox row was recorded, a stored row is due, or the message last failed
+	stripped       bool      // the row has no content, and remains only to record a cancellation or an erasure
+	canceledAt     time.Time
 	origin         rowformat.Origin // Store sets it only for a row that it has locked
 }
+
+// isFinished reports whether f is a stored row that is processed or canceled. A dead row is not, because it can be
+// replayed.
+func (f fact) isFinished() bool { return f.state == storedProcessed || f.state == storedCanceled }
 
 // facts holds all rows about one message. The rows of a consumer can be in any order.
 type facts []fact
 
-// read returns the rows of all consumers for a message ID, without their marks.
+// read returns the rows of all consumers for a message ID.
 func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err error) {
 	err = s.db.Each(ctx, "find_message", []any{messageID}, func(scan sqlrun.Scan) error {
 		f := fact{Finding: inbox.Finding{MessageID: messageID}}
 		var at, finished, until, now storage.Time
 		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
-			&at, &finished, &until, &now)
+			&at, &finished, &until, &now, &f.Erased, &f.stripped)
 
 		f.at = at.UTC()
 		f.finishedAt = finished.UTC()
@@ -85,6 +76,12 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 	})
 
 	rows.parseQueueNames()
+
+	// An erasure removes the error text, so a row that has one must be erased again.
+	for i, f := range rows {
+		rows[i].Erased = f.Erased && f.LastError == ""
+	}
+
 	return rows, err
 }
 
@@ -101,16 +98,13 @@ func (rows facts) parseQueueNames() {
 	}
 }
 
-// applyMarks corrects the findings of canceled and erased messages in place, and returns found. Such a message was
-// reported as processed, because only the mark of its stored row shows the difference. An erased message gets the
-// Erased flag. The finding of a canceled message is replaced by that of its stored row.
-func (rows facts) applyMarks(found []inbox.Finding) []inbox.Finding {
+// applyCanceledAndErased corrects the findings of canceled and erased messages in place, and returns found. Their inbox
+// rows have reported them as processed. An erased message gets the Erased flag. The finding of a canceled message is
+// replaced by that of its stored row.
+func (rows facts) applyCanceledAndErased(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
-		// Look for the row that can carry a mark: the processed row in the queue of accepted messages, which has the
-		// consumer's own name.
-		j := slices.IndexFunc(rows, func(f fact) bool {
-			return f.queue == finding.Consumer && f.state == storedProcessed
-		})
+		// A finished row is in the main queue, which has the consumer's own name.
+		j := slices.IndexFunc(rows, func(f fact) bool { return f.queue == finding.Consumer && f.isFinished() })
 		if finding.State != inbox.StateHandled || j < 0 {
 			continue
 		}
@@ -119,14 +113,14 @@ func (rows facts) applyMarks(found []inbox.Finding) []inbox.Finding {
 		found[i].Erased = row.Erased
 
 		// A cancellation can be outdated: the message is canceled, its inbox row is purged, and a redelivery is then
-		// processed. The new inbox row is later than the mark, and its finding stands. A finding with a Seq comes from
-		// the stored row itself, so there is no such inbox row.
-		stillCanceled := !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt))
+		// processed. The new inbox row is later than the cancellation, and its finding stands. A finding with a Seq
+		// comes from the stored row itself, so there is no such inbox row.
+		stillCanceled := row.state == storedCanceled && (finding.Seq != 0 || !finding.At.After(row.finishedAt))
 		if stillCanceled {
 			found[i] = row.Finding
 			found[i].State = inbox.StateCanceled
-			found[i].At = row.canceledAt
-			if row.isStripped() { // its content is deleted, so report no row number from which to read it
+			found[i].At = row.finishedAt
+			if row.stripped { // its content is deleted, so report no row number from which to read it
 				found[i].Seq = 0
 			}
 		}
@@ -155,7 +149,7 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	}
 
 	// The order of the tables matters. reportedState omits a failure count or a leased stored row if an earlier row
-	// has already given the consumer a finding. A processed stored row does not count as such a row.
+	// has already given the consumer a finding. A finished stored row does not count as such a row.
 	reported := map[string]bool{}
 	for _, table := range []string{tableInbox, tableStored, tableFailures} {
 		for _, f := range rows {
@@ -177,20 +171,20 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			if f.State == "" {
 				continue
 			}
-			if f.state != storedProcessed {
+			if !f.isFinished() {
 				reported[f.Consumer] = true
 			}
 
 			// A dead or processed message reports when it finished. The original of an edit keeps f.at.
 			f.At = f.at
-			if f.state == storedDead || (f.state == storedProcessed && !f.isOriginal) {
+			if f.state == storedDead || (f.isFinished() && !f.isOriginal) {
 				f.At = f.finishedAt
 			}
 			found = append(found, f.Finding)
 		}
 	}
 
-	return rows.applyMarks(found)
+	return rows.applyCanceledAndErased(found)
 }
 
 // reportedState returns the state that Find reports for the row f, or "" if another row describes the
@@ -216,7 +210,7 @@ func (f fact) reportedState(processed, running, reported bool) inbox.State {
 		return inbox.StateFailing
 	case f.table == tableFailures:
 		return ""
-	case f.state == storedProcessed: // the inbox row has been deleted
+	case f.isFinished(): // the inbox row has been deleted
 		return inbox.StateHandled
 	case f.state == storedDead && running, f.state == storedLeased && reported:
 		// Another row already shows the message as running. With middleware.Leased, both the inbox
@@ -236,19 +230,11 @@ func (f fact) reportedState(processed, running, reported bool) inbox.State {
 	return inbox.StateAccepted
 }
 
-// readMessageRows reads a message's rows, their marks and the times of all renames, without locks. The result singles
-// out the rows of consumer. It returns s.errNoMessageRows, an [errors.ErrUnsupported], if the dialect lacks the
-// statements.
-func (s *sqlFacts) readMessageRows(ctx context.Context, tx optional.Tx, consumer, id string) (*messageRows, error) {
-	if s.errNoMessageRows != nil {
-		return nil, s.errNoMessageRows
-	}
-
+// readMessage reads a message's rows and the times of all renames, without locks. The result singles out the rows of
+// consumer.
+func (s *sqlFacts) readMessage(ctx context.Context, consumer, id string) (*messageRows, error) {
 	rows, err := s.read(ctx, id)
 	if err != nil {
-		return nil, err
-	}
-	if err := rows.loadMarks(ctx, tx); err != nil {
 		return nil, err
 	}
 
@@ -267,47 +253,24 @@ func (s *sqlFacts) readRenames(ctx context.Context) (renameTimes, error) {
 	return renames, err
 }
 
-// storedProcessed is the state of a row in inbox_stored that is processed, canceled or erased, or that is the original
-// of an edited message.
-const storedProcessed = "processed"
+// The states of a finished row in inbox_stored. The original of an edited message is stored as processed.
+const (
+	storedProcessed = "processed"
+	storedCanceled  = "canceled"
+)
 
-// loadMarks sets canceledAt and Erased in the marked rows.
-func (rows facts) loadMarks(ctx context.Context, tx optional.Tx) error {
-	seqs := []int64{}
-	bySeq := map[int64]*fact{}
-	for i, f := range rows {
-		if f.state == storedProcessed {
-			seqs = append(seqs, f.Seq)
-			bySeq[f.Seq] = &rows[i]
-		}
-	}
-
-	// The statement returns, for each of these rows that has a mark: its number, the time of its cancellation or NULL,
-	// and 1 if it is erased.
-	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
-		var seq, erased int64
-		var canceled storage.Time
-		if err := scan(&seq, &canceled, &erased); err != nil {
-			return err
-		}
-
-		f := bySeq[seq]
-		f.canceledAt = canceled.UTC()
-
-		// An erasure removes the error text, so a row that has one is not fully erased, whatever its mark says.
-		f.Erased = erased == 1 && f.LastError == ""
-		return nil
+// hasLostContent reports whether the stored row seq, which has the given message ID, is canceled or erased.
+func (s *sqlFacts) hasLostContent(ctx context.Context, id string, seq int64) (lost bool, err error) {
+	err = s.db.Do(ctx, func(ctx context.Context) error {
+		rows, err := s.read(ctx, id)
+		lost = slices.ContainsFunc(rows, func(f fact) bool { return f.Seq == seq && (f.Erased || f.state == storedCanceled) })
+		return err
 	})
+	return lost, err
 }
 
-// loadMarksIfAvailable is like loadMarks, but does nothing if the store cannot read marks. Only a processed stored row
-// can have a mark, so it also skips the query if there is no such row.
-func (s *sqlFacts) loadMarksIfAvailable(ctx context.Context, rows facts) error {
-	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == storedProcessed }) {
-		return nil
-	}
-	return optional.IgnoreUnsupported(s.marks.Do(ctx, rows.loadMarks))
+func (s *sqlFacts) readMessageRows(ctx context.Context, _ optional.Tx, consumer, id string) (*messageRows, error) {
+	return s.readMessage(ctx, consumer, id)
 }
 
-// isStripped reports whether the row remains only for its mark.
-func (f fact) isStripped() bool { return f.state == storedProcessed && f.finishedAt.Unix() <= 0 }
+func (s *sqlFacts) loadMarksIfAvailable(context.Context, facts) error { return nil }

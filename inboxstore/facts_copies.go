@@ -30,7 +30,7 @@ const (
 // limit for each consumer. An empty consumer selects all consumers.
 func (s *sqlFacts) findReused(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
 	// Only the queues that have at least one "reused-" row are searched.
-	queues, err := queryConsumers(ctx, s.db, s.reusedQueues)
+	queues, err := queryConsumers(ctx, s.db, "reused_queues")
 	if err != nil {
 		return nil, err
 	}
@@ -92,10 +92,10 @@ func limitPerConsumer(messages []messageRef, limit int) []messageRef {
 // copyIDs returns the IDs of the "ID#DIGEST" rows that hold copies of the message with the given ID, in both queues of
 // the consumer.
 func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
-	// s.findCopies returns the ID and metadata of each row of a queue whose ID is in the range [from, to).
+	// find_copies returns the ID and metadata of each row of a queue whose ID is in the range [from, to).
 	from, to := ident.CopyRange(id)
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		err := s.db.Each(ctx, s.findCopies, []any{queue, from, to}, func(scan sqlrun.Scan) error {
+		err := s.db.Each(ctx, "find_copies", []any{queue, from, to}, func(scan sqlrun.Scan) error {
 			var rowID, metadata string
 			if err := scan(&rowID, &metadata); err != nil {
 				return err

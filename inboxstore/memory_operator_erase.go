@@ -233,7 +233,7 @@ func (o *memoryOperator) eraseCallersMessage(
 			row := o.dedup.rows[id]
 			isNewInboxRow := row != nil && row.lockedBy != nil && row.accepted == nil
 			if isNewInboxRow {
-				plan.needsMarkRow = e.Tenant == "" || e.Tenant == row.key.Tenant
+				plan.needsStrippedRow = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
 
 			o.eraseRows(id, plan)
@@ -363,7 +363,7 @@ func (o *memoryOperator) eraseAfterChange(
 
 // eraseRows removes the data of a message that is processed or canceled, as plan selects it. It deletes the failure
 // count and any dead row or retry, and empties the accepted message and the originals, which are the versions that
-// EditDead has saved before an edit. With plan.needsMarkRow, it also flags the inbox row as erased. The caller holds
+// EditDead has saved before an edit. With plan.needsStrippedRow, it also flags the inbox row as erased. The caller holds
 // the mutex.
 func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	if plan.deletesFailureCount {
@@ -390,7 +390,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 
 	// A processed message from a broker has only its inbox row. An entry without content gives it a place for the
 	// erased flag.
-	if plan.needsMarkRow {
+	if plan.needsStrippedRow {
 		row.accepted = &memoryAccepted{
 			envelope: duplicateWithoutContent(row.key).Envelope,
 			seq:      o.records.nextSeq(),

@@ -247,15 +247,11 @@ func (r *memoryRow) storedFact() fact {
 	f.Tenant = a.envelope.Tenant
 	f.IdempotencyKey = a.envelope.IdempotencyKey
 	f.Erased = a.erased
-
-	// The Unix epoch as the finish time means that the row has no content; see [fact.isStripped].
-	if a.stripped {
-		f.finishedAt = time.Unix(0, 0)
-	}
+	f.stripped = a.stripped
 
 	switch {
 	case a.canceled:
-		f.canceledAt = r.recordedAt
+		f.state = storedCanceled
 	case !a.finished:
 		// A handler's transaction locks the row. That lock does not expire, so any future time will do.
 		f.state = storedLeased

@@ -12,14 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file implements Cancel and Reschedule. Both change only a message whose delivery has not started. A canceled
-// message is stored as processed, so that its duplicates are skipped, and a mark in inbox_stored_marks records that
-// no handler has run. In this file, tx runs the statements of inbox_cancel.sql. The queued rows of a message are its
-// rows in the consumer's main queue and retry queue.
+// message has a canceled stored row, and a processed inbox row, so that its duplicates are skipped. The queued rows of
+// a message are its rows in the consumer's main queue and retry queue.
 
 // Cancel cancels a consumer's stored message that is pending, scheduled or retrying. If the result
 // is InTime, the handler never commits for the message, and a redelivery or a second Accept is
@@ -33,9 +31,8 @@ import (
 // consumer was renamed is not changed either.
 //
 // Cancel writes in the transaction of ctx, if there is one. It waits at most [LockWait] for each
-// lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, which adds inbox_stored_marks, or the
-// role lacks privileges on its tables. On MySQL and MariaDB, it fails if the message has changed since the
-// transaction's snapshot. The notes on locks of the outbox's Cancel also apply.
+// lock. On MySQL and MariaDB, it fails if the message has changed since the transaction's snapshot.
+// The notes on locks of the outbox's Cancel also apply.
 //
 // A Subscriber claims more messages than it has workers, so a message that [Store.Find] reports as
 // running may still be canceled. If a retrying broker message has the idempotency key of an accepted
@@ -80,7 +77,7 @@ func (s *sqlOperator) rescheduleWithCopies(ctx context.Context, r changeRequest)
 	}
 
 	var ids []string
-	err = s.facts.marks.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
+	err = s.db.Do(ctx, func(ctx context.Context) (err error) {
 		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
 		return err
 	})
@@ -171,13 +168,8 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 	// state if the message is no longer changeable, and otherwise returns lockTimeoutErr.
 	var lockTimeoutErr error
 	try := func() error {
-		return s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			// Require fails if this inbox has no usable table of marks.
-			if err := tx.Require(ctx); err != nil {
-				return err
-			}
-
-			c, err := s.facts.readMessageRows(ctx, tx, r.consumer, r.id)
+		return s.db.Do(ctx, func(ctx context.Context) error {
+			c, err := s.facts.readMessage(ctx, r.consumer, r.id)
 			if err != nil {
 				return err
 			}
@@ -187,7 +179,7 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 
 			// A claimed message can still be changed until its delivery starts. Treat it as pending for now;
 			// the statement unclaim then finds out whether it has started.
-			if state == inbox.StateRunning && lockTimeoutErr == nil && s.sql.hasUnclaim {
+			if state == inbox.StateRunning && lockTimeoutErr == nil {
 				everyRow := func(fact) bool { return true }
 				state = c.stateIfUnclaimed(everyRow)
 			}
@@ -204,7 +196,7 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 			}
 
 			result = r.changedResult(state)
-			return s.withLockWait(ctx, tx, s.dedup.lockWait, func() error { return s.applyChange(ctx, tx, r, c) })
+			return s.withLockWait(ctx, s.dedup.lockWait, func() error { return s.applyChange(ctx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
 	}
 
@@ -228,14 +220,14 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 }
 
 // applyChange locks the rows in c, and cancels or reschedules their message.
-func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *messageRows) error {
+func (s *sqlOperator) applyChange(ctx context.Context, r changeRequest, c *messageRows) error {
 	// Either change can make a message claimable: this one, or the next with its ordering key.
 	s.queue.wakeAfterCommit(ctx, r.consumer)
 	if r.cancel {
-		return s.cancelPending(ctx, tx, c)
+		return s.cancelPending(ctx, c)
 	}
 
-	if err := s.lockQueued(ctx, tx, c); err != nil {
+	if err := s.lockQueued(ctx, c); err != nil {
 		return err
 	}
 
@@ -249,7 +241,7 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 		}
 
 		// The statement sets the row's due time.
-		if _, err := tx.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
+		if _, err := s.db.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
 			return err
 		}
 	}
@@ -264,7 +256,7 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 }
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
-func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *messageRows) error {
+func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 	// The failure count is deleted first, because Postpone and Bury also lock the count
 	// first, and the same order prevents deadlocks. It is skipped if there is no count, because deleting a missing
 	// row would lock a gap at Repeatable Read on MySQL and MariaDB.
@@ -274,7 +266,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 		}
 	}
 
-	if err := s.lockQueued(ctx, tx, c); err != nil {
+	if err := s.lockQueued(ctx, c); err != nil {
 		return err
 	}
 
@@ -301,7 +293,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 		}
 	}
 
-	return s.markCanceled(ctx, tx, c, row.Seq)
+	return s.markCanceled(ctx, c, row.Seq)
 }
 
 // reserveKey inserts an inbox row for key, which is one of the keys under which the message id is deduplicated. That
@@ -359,10 +351,10 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 	return nil
 }
 
-// markCanceled records the cancellation. It sets the inbox row and the stored row seq to processed, marks row seq as
+// markCanceled records the cancellation. It sets the inbox row to processed and the stored row seq to
 // canceled, and deletes the message's other queued rows. The caller has locked the rows, and has inserted an inbox
 // row if c has none.
-func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) error {
+func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq int64) error {
 	// from is the state in which the update expects the inbox row. A row that the caller has just inserted
 	// is already processed, and gets only its time.
 	from := inboxProcessed
@@ -371,7 +363,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messa
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	updated, err := tx.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro())
+	updated, err := s.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro())
 	if err != nil {
 		return err
 	}
@@ -383,13 +375,9 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messa
 		return err
 	}
 
-	// The statement finish sets row seq to processed, and ends its lease. It also moves the row to the main queue,
-	// which has the consumer's name, because the statements of the retry queue treat each of its rows as unfinished.
-	if _, err := tx.Exec(ctx, "finish", seq, c.consumer, c.now.UnixMicro()); err != nil {
-		return err
-	}
-
-	_, err = tx.Exec(ctx, "mark_canceled", seq, c.now.UnixMicro())
+	// The statement also ends the row's lease, and moves the row to the main queue, which has the consumer's name,
+	// because the statements of the retry queue treat each of its rows as unfinished.
+	_, err = s.db.Exec(ctx, "cancel", seq, c.consumer, c.now.UnixMicro())
 	return err
 }
 

@@ -65,7 +65,7 @@ func (c *messageRows) currentRow() (row *fact) {
 		inRetryQueue := rowformat.IsRetryQueue(f.queue)
 		unfinished := f.state == storedPending || f.state == storedLeased
 
-		// An unfinished accepted message takes precedence over a retry, and a retry over a dead or processed row.
+		// An unfinished accepted message takes precedence over a retry, and a retry over a dead or finished row.
 		if !inRetryQueue && unfinished {
 			return f
 		}

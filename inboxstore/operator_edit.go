@@ -32,10 +32,6 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 // editDead edits and replays a dead message in one separate transaction, and then wakes its consumer's subscribers in
 // all processes. A message that cannot be replayed, or that stays locked, is not an error and is not changed.
 func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
-	if s.sql.errNoEdit != nil {
-		return Changed{}, s.sql.errNoEdit
-	}
-
 	changed := Changed{Asked: 1}
 	var consumers []string
 
@@ -129,7 +125,7 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escape
 }
 
 // readDeadRecord loads the ID and metadata of a dead message. It reuses the SQL statement that lists
-// dead messages, because every dialect has it.
+// dead messages.
 func (s *sqlOperator) readDeadRecord(ctx context.Context, seq int64) (*record, error) {
 	var r record
 	var metadata string
@@ -171,7 +167,7 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 // consumer, which contains OriginalMark, and the editor's name as the first line of its last error. readEdited removes
 // both, and returns the name in By. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
-	rows, err := sqlrun.AllInNewTx(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
+	rows, err := sqlrun.AllInNewTx(ctx, s.db, "read_as_was", []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {
 		return EditedRow{}, wrap("read original of edited message", err)
 	}

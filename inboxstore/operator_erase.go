@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -22,7 +21,7 @@ import (
 // This file finds the messages that an erasure selects: by ID, or by scanning the tables for a tenant. eraseMessage
 // then erases each in a short transaction, with the plan from operator_erase_plan.go. These terms are used:
 //   - The caller is the handler or dead hook that has called Erase, if any. Its own messages are erased last.
-//   - A mark records that a message is erased, so that ForgetProcessed keeps its inbox row.
+//   - A stripped row has no content, and only records the erasure, so that ForgetProcessed keeps the inbox row.
 //   - A source is one of the tenant's outbox messages, when the outbox is erased together with the inbox. A broker
 //     does not transmit the tenant, so the inbox's copy of a source must be recognized by its ID and payload. A
 //     message that may be such a copy, without proof, is not erased but reported as unverified.
@@ -55,8 +54,8 @@ const erasePageSize = 600
 // work, and it is safe to call Erase again. An erasure by tenant reads all stored messages and
 // deduplication records. It cannot find a message that has no tenant; see [inbox.EraseResult.Unattributed].
 // An erasure by ID includes the "reused-" rows of that ID; see [Store.Find].
-// An erasure without an ID also removes the tenant from the tables of package router/throttle, if the
-// role can read them.
+// An erasure without an ID also removes the tenant from the tables of package router/throttle, if they
+// exist.
 //
 // A handler or dead hook can call Erase with its context. The transaction that finishes its message
 // then erases that message. Erase uses the transaction of ctx for other messages only if that
@@ -70,17 +69,11 @@ const erasePageSize = 600
 // the others. They get ErrInFlight after half of LockWait, and must return it. On MySQL, MariaDB and
 // SQLite, the connection's lock timeout replaces LockWait. MySQL and MariaDB can also report a deadlock.
 //
-// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, which adds inbox_stored_marks, or the role
-// lacks privileges on its tables. A dry run needs only the SELECT privilege.
-//
-// Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
-// library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.
+// Erase fails if the role lacks a privilege on a table that can hold the data, or if PostgreSQL's row-level
+// security restricts the role on one of the library's tables. A dry run needs only the SELECT privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	var noSources erasure.Sources
 	result, _, err := s.erase(ctx, e, noSources)
-	if err == nil {
-		erasure.WarnOfRowSecurity(ctx, s.work)
-	}
 	return result, err
 }
 
@@ -165,10 +158,9 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 }
 
 // eraseOthers erases the selected messages, except those of the calling handler. An erasure without an ID also marks
-// the tenant's processed messages as erased, and deletes the tenant's rate limits. If the table of marks is
-// unavailable, eraseOthers fails before it changes anything.
+// the tenant's processed messages as erased, and deletes the tenant's rate limits.
 func (r *eraser) eraseOthers(ctx context.Context) error {
-	if err := r.operator.facts.marks.Require(ctx); err != nil {
+	if err := erasure.RequireAllRowsVisible(ctx, r.operator.db.Work()); err != nil {
 		return err
 	}
 
@@ -176,49 +168,40 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return r.eraseByID(ctx)
 	}
 
+	// The rate limits are deleted last, but a missing privilege must fail the erasure before it changes anything.
+	hasThrottles, err := r.checkThrottles(ctx)
+	if err != nil {
+		return err
+	}
+
 	// No index starts with the tenant, so three tables are scanned: the stored messages, the failure counts and the
 	// history of attempts. A message that only its broker retries appears only in the last two.
-	for _, statement := range []string{r.operator.sql.scanStored, "scan_failures", "scan_attempts"} {
+	for _, statement := range []string{"scan_messages", "scan_failures", "scan_attempts"} {
 		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
 		}
 	}
 
-	// The remaining steps add marks and delete rate limits. Neither is counted, so a dry run has nothing more to
+	// The remaining steps insert stripped rows and delete rate limits. Neither is counted, so a dry run has nothing more to
 	// report.
 	if r.erasure.DryRun {
 		return nil
 	}
 
-	if r.operator.sql.hasScanProcessed { // a custom dialect can lack the statement
-		if err := r.markProcessed(ctx); err != nil {
-			return err
-		}
+	if err := r.markProcessed(ctx); err != nil {
+		return err
 	}
 
+	if !hasThrottles {
+		return nil
+	}
 	return r.eraseThrottles(ctx)
 }
 
-// eraseTx is one transaction with two sets of statements. Its field erase runs those of inbox_erase.sql, and cancel
-// runs those of inbox_cancel.sql, which also read the marks.
-type eraseTx struct {
-	erase, cancel optional.Tx
-	sql           *operatorStatements
-}
-
-// inEraseTx runs fn in the transaction of ctx, or in a new one.
-func (s *sqlOperator) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
-	return s.eraseSQL.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
-		return s.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
-			return fn(ctx, eraseTx{erase: erase, cancel: cancel, sql: &s.sql})
-		})
-	}, opts...)
-}
-
 // countAttempts returns the number of recorded attempts of a message ID, by consumer and tenant.
-func (tx eraseTx) countAttempts(ctx context.Context, id string) (map[string]map[string]int, error) {
+func (r *eraser) countAttempts(ctx context.Context, id string) (map[string]map[string]int, error) {
 	counts := map[string]map[string]int{}
-	return counts, tx.erase.Each(ctx, "count_attempts", []any{id}, func(scan sqlrun.Scan) error {
+	return counts, r.operator.db.Each(ctx, "count_attempts", []any{id}, func(scan sqlrun.Scan) error {
 		var consumer, tenant string
 		var n int
 		err := scan(&consumer, &tenant, &n)
@@ -240,15 +223,15 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 
 	var consumers []string
 	id := r.erasure.MessageID
-	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 		// The consumer is empty because only rows.allConsumers is used, which has the rows of all consumers.
 		// eraseCandidate skips repeated consumers, and those that the erasure does not select.
-		rows, err := r.operator.facts.readMessageRows(ctx, tx.cancel, "", id)
+		rows, err := r.operator.facts.readMessage(ctx, "", id)
 		if err != nil {
 			return err
 		}
 
-		attempts, err := tx.countAttempts(ctx, id)
+		attempts, err := r.countAttempts(ctx, id)
 		if err != nil {
 			return err
 		}
@@ -280,7 +263,7 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 func (r *eraser) eraseReused(ctx context.Context) error {
 	const noLimit = math.MaxInt32
 	var found []messageRef
-	err := r.operator.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
+	err := r.operator.db.Do(ctx, func(ctx context.Context) (err error) {
 		found, err = r.operator.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, noLimit)
 		return err
 	}, uow.ReadOnly())
@@ -304,12 +287,8 @@ func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 // eraseDigestRows erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
 // consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
 func (r *eraser) eraseDigestRows(ctx context.Context) error {
-	if r.operator.facts.findCopies == sqlrun.NoStatement { // a custom dialect can lack the statement
-		return nil
-	}
-
 	var found []messageRef
-	err := r.operator.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
+	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 		found = nil // the transaction may be retried
 		queues, err := queryConsumers(ctx, r.operator.db, stmtListQueues)
 		if err != nil {
@@ -377,12 +356,11 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 	for {
 		// inbox_stored is paged by row number, and the other tables by consumer and message ID.
 		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePageSize}
-		if statement == "scan_messages" || statement == "scan_stored" {
+		if statement == "scan_messages" {
 			args = []any{r.erasure.Tenant, last.seq, erasePageSize}
 		}
 
-		page, err := optional.Query(ctx, r.operator.eraseSQL, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
-			// scan_stored, which a custom dialect can have instead of scan_messages, lacks the metadata column.
+		page, err := sqlrun.Query(ctx, r.operator.db, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.ofTenant}
 			if statement == "scan_messages" {
 				dest = append(dest, &row.metadata)
@@ -510,19 +488,19 @@ func (r *eraser) eraseMessage(
 	wait time.Duration,
 ) (plan erasePlan, err error) {
 	err = retryIfRowsChanged(func() error {
-		return r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		return r.operator.db.Do(ctx, func(ctx context.Context) error {
 			plan = erasePlan{}
-			rows, err := r.operator.facts.readMessageRows(ctx, tx.cancel, m.consumer, m.id)
+			rows, err := r.operator.facts.readMessage(ctx, m.consumer, m.id)
 			if err != nil {
 				return err
 			}
 
-			attempts, err := tx.countAttempts(ctx, m.id)
+			attempts, err := r.countAttempts(ctx, m.id)
 			if err != nil {
 				return err
 			}
 
-			plan, err = r.planWithSources(ctx, tx, rows, attempts[m.consumer])
+			plan, err = r.planWithSources(ctx, rows, attempts[m.consumer])
 			if err != nil {
 				return err
 			}
@@ -530,7 +508,7 @@ func (r *eraser) eraseMessage(
 				return nil
 			}
 
-			return r.operator.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, rows, plan) })
+			return r.operator.withLockWait(ctx, wait, func() error { return r.applyErasure(ctx, e, rows, plan) })
 		}, eraseTxOption(e))
 	})
 
@@ -572,7 +550,6 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 //     the source is already erased, and so cannot be compared, and its ID is not shared.
 func (r *eraser) planWithSources(
 	ctx context.Context,
-	tx eraseTx,
 	rows *messageRows,
 	attempts map[string]int,
 ) (erasePlan, error) {
@@ -588,21 +565,21 @@ func (r *eraser) planWithSources(
 	hasTenant := func(tenant string) bool { return tenant != "" }
 	ofOtherTenant := anyTenantPlan.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), hasTenant)
 
-	matches, err := tx.hasSourcePayload(ctx, source, anyTenantPlan.rows)
+	matches, err := r.hasSourcePayload(ctx, source, anyTenantPlan.rows)
 	if err != nil {
 		return plan, err
 	}
 
 	// A processed message may have left no payload to compare. It is then marked as erased only if its ID alone
-	// identifies the source. A mark on an unrelated message would keep that message from being handled again after
+	// identifies the source. Marking an unrelated message would keep it from being handled again after
 	// ForgetProcessed.
 	isCopyOfSource := !ofOtherTenant && (matches || source.IdentifiesCopy())
-	anyTenantPlan.needsMarkRow = anyTenantPlan.needsMarkRow && isCopyOfSource
+	anyTenantPlan.needsStrippedRow = anyTenantPlan.needsStrippedRow && isCopyOfSource
 	onlyErrorTexts := anyTenantPlan.counts.Messages == 0 // a finished message may have left nothing else
 
 	switch {
-	case anyTenantPlan.isEmpty(): // no data is left to erase, so at most a mark is added
-		plan.needsMarkRow = anyTenantPlan.needsMarkRow
+	case anyTenantPlan.isEmpty(): // no data is left to erase, so at most a stripped row is inserted
+		plan.needsStrippedRow = anyTenantPlan.needsStrippedRow
 	case ofOtherTenant:
 		plan.unverified = matches || (source.Erased && !source.IDIsShared)
 	case matches, onlyErrorTexts && !source.IDIsShared:
@@ -617,11 +594,11 @@ func (r *eraser) planWithSources(
 // hasSourcePayload reports whether a message has the payload of source. All of its stored rows must have that payload,
 // and there must be at least one. The exception is an edited message, for which one matching original is enough,
 // because the edit may have changed the payload of the other rows.
-func (tx eraseTx) hasSourcePayload(ctx context.Context, source *erasure.Source, rows []*fact) (bool, error) {
+func (r *eraser) hasSourcePayload(ctx context.Context, source *erasure.Source, rows []*fact) (bool, error) {
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := tx.erase.Each(ctx, tx.sql.readPayload, []any{row.Seq}, func(scan sqlrun.Scan) error {
+		err := r.operator.db.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
 			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)
@@ -658,15 +635,15 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 	}
 
 	var deleted int
-	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 		deleted = 0 // the transaction may be retried
-		own, err := tx.countAttempts(ctx, e.MessageID)
+		own, err := r.countAttempts(ctx, e.MessageID)
 		if err != nil {
 			return err
 		}
 
 		deliveredID := match[1]
-		delivered, err := tx.countAttempts(ctx, deliveredID)
+		delivered, err := r.countAttempts(ctx, deliveredID)
 		if err != nil {
 			return err
 		}
@@ -682,7 +659,7 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 				if e.DryRun {
 					continue
 				}
-				if _, err := tx.erase.Exec(ctx, "delete_tenant_attempts", consumer, deliveredID, tenant); err != nil {
+				if _, err := r.operator.db.Exec(ctx, "delete_tenant_attempts", consumer, deliveredID, tenant); err != nil {
 					return err
 				}
 			}

@@ -11,14 +11,14 @@ import (
 
 // This file writes what an [erasePlan] describes, for one consumer's rows of one message.
 //
-// An unfinished or dead message is first canceled, which turns its row into a processed one. Each processed row
-// then loses its content and gets a mark, which records the erasure so that ForgetProcessed keeps the message's
-// inbox row. Finally the history of attempts is deleted, because it holds error texts.
+// An unfinished or dead message is first canceled, which finishes its row. Each finished row then loses its
+// content, and records the time of the erasure, so that ForgetProcessed keeps the message's inbox row.
+// Finally the history of attempts is deleted, because it holds error texts.
 
 // applyErasure carries out a plan in the transaction of ctx. It returns errRowsChanged if the message has changed since
 // c was read, and the caller then starts again.
-func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
-	if plan.cancels || plan.deletesFailureCount || plan.needsMarkRow {
+func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRows, plan erasePlan) error {
+	if plan.cancels || plan.deletesFailureCount || plan.needsStrippedRow {
 		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
 		// which may contain the erased data. A delete would lock nothing if there is no count, so an upsert first
 		// creates or locks that row. The handler's write then waits for this transaction, and sees the erasure.
@@ -36,13 +36,13 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		}
 	}
 
-	if err := r.operator.lockAndRecheck(ctx, tx.cancel, c, c.stored); err != nil {
+	if err := r.operator.lockAndRecheck(ctx, c, c.stored); err != nil {
 		return err
 	}
 
 	rows := plan.rows
 	if plan.cancels {
-		seq, err := r.cancelErased(ctx, tx, c, plan.tenant)
+		seq, err := r.cancelErased(ctx, c, plan.tenant)
 		if err != nil {
 			return err
 		}
@@ -53,30 +53,30 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
 		// Only these rows still need to be erased.
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.isOriginal })
-		rows = append(rows, &fact{state: storedProcessed, Finding: inbox.Finding{Seq: seq}})
+		rows = append(rows, &fact{state: storedCanceled, Finding: inbox.Finding{Seq: seq}})
 	}
 
 	for _, row := range rows {
-		if err := r.eraseRow(ctx, tx, row); err != nil {
+		if err := r.eraseRow(ctx, row); err != nil {
 			return err
 		}
 	}
 
-	// A mark belongs to a stored row. A processed message that has none gets an empty row to carry it.
-	if plan.needsMarkRow {
-		if err := tx.insertMarks(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
+	// Only a stored row can record the erasure. A processed message that has none gets a stripped row.
+	if plan.needsStrippedRow {
+		if err := r.insertStripped(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
 	}
 
 	// Delete the message's history of attempts. If e names a tenant, the entries of other tenants remain.
-	_, err := tx.erase.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
+	_, err := r.operator.db.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
 	return err
 }
 
-// eraseRow removes the content of a processed row and marks it as erased. A row in any other state is deleted.
-func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
-	if row.state != storedProcessed { // a dead or retrying copy that another delivery has superseded
+// eraseRow removes the content of a finished row and marks it as erased. A row in any other state is deleted.
+func (r *eraser) eraseRow(ctx context.Context, row *fact) error {
+	if !row.isFinished() { // a dead or retrying copy that another delivery has superseded
 		_, err := r.operator.db.Exec(ctx, stmtDeleteStoredRow, row.queue, row.MessageID)
 		return err
 	}
@@ -89,17 +89,13 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 		editor = rowformat.EditorLine(row.By)
 	}
 
-	if _, err := tx.erase.Exec(ctx, "erase", row.Seq, editor); err != nil {
-		return err
-	}
-
-	_, err := tx.erase.Exec(ctx, "mark_erased", row.Seq)
+	_, err := r.operator.db.Exec(ctx, "erase", row.Seq, editor)
 	return err
 }
 
 // cancelErased cancels an unfinished or dead message, even if it is running, and returns its row
-// number. A message that only its broker has gets an empty row, which carries the mark.
-func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, tenant string) (seq int64, err error) {
+// number. A message that only its broker has gets an empty row, which records the cancellation.
+func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string) (seq int64, err error) {
 	// A message that only its broker has is not stored. The zero fact, with row number 0, stands in for its row.
 	row := cmp.Or(c.currentRow(), &fact{})
 
@@ -115,7 +111,7 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 				key.IdempotencyKey = ""
 			}
 
-			if err := r.reserveErasedKey(ctx, tx, c, key); err != nil {
+			if err := r.reserveErasedKey(ctx, c, key); err != nil {
 				return 0, err
 			}
 		}
@@ -129,12 +125,12 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 		}
 	}
 
-	return seq, r.operator.markCanceled(ctx, tx.cancel, c, seq)
+	return seq, r.operator.markCanceled(ctx, c, seq)
 }
 
 // reserveErasedKey inserts an inbox row for key, one of the keys of the message in c. If another message has the
 // idempotency key, the row gets only the ID. It returns errRowsChanged if the message's own ID already has a row.
-func (r *eraser) reserveErasedKey(ctx context.Context, tx eraseTx, c *messageRows, key inbox.Key) error {
+func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox.Key) error {
 	state, _, err := r.operator.dedup.insertInboxRow(ctx, key)
 	if err != nil {
 		return err
@@ -156,7 +152,7 @@ func (r *eraser) reserveErasedKey(ctx context.Context, tx eraseTx, c *messageRow
 	// for a renamed consumer; see inboxRowTime. markCanceled does the same for the row with the message's own ID.
 	if state == inboxInserted && key.MessageID != c.id {
 		at := c.inboxRowTime().UnixMicro()
-		_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at)
+		_, err := r.operator.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at)
 		if err != nil {
 			return err
 		}

@@ -12,16 +12,16 @@ import (
 // This file decides what an erasure does to one message, without changing anything. An erasure removes the content of
 // stored rows, cancels a message that is unfinished or dead, and deletes error texts.
 //
-// Each erased message also gets a mark, so that ForgetProcessed keeps its inbox row. Otherwise an application that
-// forgets its processed messages in order to handle them again would write the erased data again. A mark belongs to a
-// row in the consumer's main queue, the one for accepted messages, so a message without such a row needs a new one.
+// Each erased message is also marked as erased, so that ForgetProcessed keeps its inbox row. Otherwise an application that
+// forgets its processed messages in order to handle them again would write the erased data again. The mark is erased_at
+// of its row in the consumer's main queue, so a message without such a row needs a new, stripped one.
 
 // erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
 // share it, and a dry run reports its counts.
 type erasePlan struct {
 	rows                []*fact // the selected stored rows that are not yet erased
 	cancels             bool    // the message is unfinished or dead
-	needsMarkRow        bool    // the message is processed, and needs a new row for its mark
+	needsStrippedRow    bool    // the message is processed, and needs a stripped row to record the erasure
 	deletesFailureCount bool    // the failure count is deleted
 	messageExists       bool    // the message has an inbox row or a stored row, selected or not
 	tenant              string  // the message's tenant, if known
@@ -81,23 +81,23 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	}
 
 	// An unfinished or dead message is canceled. Dead messages and a broker's retrying messages have no inbox row, so
-	// a failure count or an unprocessed stored row identifies them.
+	// a failure count or a stored row that is neither processed nor canceled identifies them.
 	if c.inboxRow != nil {
 		p.cancels = c.inboxRow.state != inboxProcessed
 	} else {
-		p.cancels = c.failure != nil || (current != nil && current.state != storedProcessed)
+		p.cancels = c.failure != nil || (current != nil && !current.isFinished())
 	}
 
 	p.cancels = p.cancels && selects(p.tenant) && !ofOtherTenant
 
-	// A processed message needs a new row for its mark, unless one of its rows remains in the main queue. That queue
-	// holds only one row per ID: either a processed row, which can carry the mark, or another tenant's row, which
-	// must stay. A dead hook's inbox row needs no mark, because ForgetProcessed never deletes it.
+	// A processed message needs a stripped row, unless one of its rows remains in the main queue. That queue holds
+	// only one row per ID: either a finished row, which can record the erasure, or another tenant's row, which must
+	// stay. A dead hook's inbox row needs none, because ForgetProcessed never deletes it.
 	remainsInMainQueue := func(f *fact) bool {
-		return f.queue == c.consumer && (f.state == storedProcessed || !selects(f.Tenant))
+		return f.queue == c.consumer && (f.isFinished() || !selects(f.Tenant))
 	}
 	processed := c.inboxRow != nil && c.inboxRow.state == inboxProcessed
-	p.needsMarkRow = processed &&
+	p.needsStrippedRow = processed &&
 		selects(p.tenant) &&
 		!rowformat.IsDeadHookConsumer(c.consumer) &&
 		!slices.ContainsFunc(c.stored, remainsInMainQueue)
@@ -125,8 +125,8 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 // isEmpty reports whether the plan erases nothing that the result counts.
 func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
 
-// changesRows reports whether the plan changes any row. A plan that only adds a mark has no counts.
-func (p erasePlan) changesRows() bool { return p.needsMarkRow || !p.isEmpty() }
+// changesRows reports whether the plan changes any row. A plan that only inserts a stripped row has no counts.
+func (p erasePlan) changesRows() bool { return p.needsStrippedRow || !p.isEmpty() }
 
 // coversID reports whether e applies to a row with the given ID. An erasure by ID also covers the "reused-" rows of
 // that ID, which hold other payloads that arrived with it.

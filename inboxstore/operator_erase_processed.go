@@ -5,16 +5,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // A processed message from a broker may have only its inbox row, so it has no data to erase. But ForgetProcessed
 // would delete that row, and a redelivery would let the handler write the erased data again. To prevent that, this
-// file gives such messages a mark, which records the erasure and makes ForgetProcessed keep the inbox row.
-//
-// A mark belongs to a row of inbox_stored. The erasure therefore inserts a stripped row, one without content, which
-// the purge deletes together with the inbox row.
+// file marks such messages as erased: it inserts a stripped row, one without content, into inbox_stored. That row
+// makes ForgetProcessed keep the inbox row, and the purge deletes the two together.
 
 // markProcessed marks the tenant's processed messages that the erasure has not found through their other rows. It
 // reads the whole inbox table in pages, ordered by consumer and ID, and uses one transaction per page.
@@ -28,7 +25,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 	for {
 		// scan_processed returns the next inbox rows after last, in any state.
 		args := []any{last.consumer, last.id, erasePageSize}
-		page, err := optional.Query(ctx, r.operator.eraseSQL, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
+		page, err := sqlrun.Query(ctx, r.operator.db, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant)
 			return row, err
 		})
@@ -45,7 +42,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 				continue
 			}
 
-			// A dead hook's row needs no mark, because ForgetProcessed never deletes it.
+			// A dead hook's row needs no stripped row, because ForgetProcessed never deletes it.
 			if rowformat.IsDeadHookConsumer(row.consumer) {
 				continue
 			}
@@ -88,10 +85,9 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 		return nil
 	}
 
-	// The lock timeout is set through tx.cancel, and also applies to tx.erase, because both share the transaction.
-	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		return r.operator.withLockWait(ctx, tx.cancel, r.operator.dedup.lockWait, func() error {
-			return tx.insertMarks(ctx, keys...)
+	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
+		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error {
+			return r.insertStripped(ctx, keys...)
 		})
 	}, eraseTxOption(r.erasure))
 	if !r.isLockConflict(err) {
@@ -107,18 +103,9 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	return nil
 }
 
-// insertMarks inserts a stripped row for each processed message, and marks that row as erased. It skips a message
-// that already has a row in its consumer's main queue, because that queue holds only one row per ID.
-func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
-	// insertStripped returns the numbers of the rows that it has inserted, and mark_stripped inserts their marks.
-	seqs, err := sqlrun.All(ctx, tx.erase.Runner, tx.sql.insertStripped, []any{messageList(keys)}, sqlrun.Column[int64])
-	if err != nil {
-		return err
-	}
-	if len(seqs) == 0 {
-		return nil
-	}
-
-	_, err = tx.erase.Exec(ctx, "mark_stripped", seqList(seqs...))
+// insertStripped inserts a stripped, erased row for each processed message. It skips a message that already has a row
+// in its consumer's main queue, because that queue holds only one row per ID.
+func (r *eraser) insertStripped(ctx context.Context, keys ...inbox.Key) error {
+	_, err := r.operator.db.Exec(ctx, "insert_stripped", messageList(keys))
 	return err
 }

@@ -2,27 +2,54 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// eraseThrottles removes the tenant's name from the tables of package router/throttle, if they are available. It
-// must follow the erasure of the messages, because a claim of one of them would add the tenant again.
-func (r *eraser) eraseThrottles(ctx context.Context) error {
-	err := r.operator.throttleSQL.Require(ctx)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	if err != nil {
-		return err
+// checkThrottles reports whether the database has the optional tables of package router/throttle. It fails if they
+// exist and the role cannot erase a tenant from them. A dry run does not use them, and gets false.
+func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
+	if r.erasure.DryRun {
+		return false, nil
 	}
 
+	// MySQL's catalog omits a table on which the role has no privilege. The throttle's indexes on inbox_stored then show
+	// that its migration has run.
+	var inCatalog, hasIndexes bool
+	db := r.operator.throttles
+	err = db.Do(ctx, func(ctx context.Context) error {
+		_, err := db.Row(ctx, "installed", nil, &inCatalog, &hasIndexes)
+		return err
+	}, uow.ReadOnly())
+	if err != nil {
+		return false, err
+	}
+	if !inCatalog && !hasIndexes {
+		return false, nil
+	}
+
+	// No consumer has the empty name, so this tests the privileges and changes nothing.
+	err = r.eraseThrottle(ctx, "")
+	onlyIndexesRemain := !inCatalog && db.Work().Class(err) == dialect.Missing
+	if onlyIndexesRemain {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("the tables of package throttle can hold the tenant's name: %w", err)
+	}
+
+	return true, nil
+}
+
+// eraseThrottles removes the tenant's name from the tables of package router/throttle. It must follow the erasure of
+// the messages, because a claim of one of them would add the tenant again.
+func (r *eraser) eraseThrottles(ctx context.Context) error {
 	// consumers_of_tenant returns the consumers that have a rate row of the tenant, or have served the tenant last.
-	consumers, err := optional.Query(ctx, r.operator.throttleSQL, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
+	consumers, err := sqlrun.Query(ctx, r.operator.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
 	}
@@ -49,18 +76,15 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 // A claim locks the rows in the same order, which prevents a deadlock. Each consumer has a separate transaction, so
 // that a lock wait blocks no other consumer.
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
-	// Both calls of Do share one transaction. marks.Do is called only because its SQL file, inbox_cancel.sql, has the
-	// statement with which withLockWait sets the lock timeout. No mark is read or written.
-	return r.operator.facts.marks.Do(ctx, func(ctx context.Context, lockWaitTx optional.Tx) error {
-		return r.operator.withLockWait(ctx, lockWaitTx, r.operator.dedup.lockWait, func() error {
-			return r.operator.throttleSQL.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-				if _, err := tx.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {
-					return err
-				}
-
-				_, err := tx.Exec(ctx, "delete_rate", consumer, r.erasure.Tenant)
+	db := r.operator.throttles
+	return db.Do(ctx, func(ctx context.Context) error {
+		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error {
+			if _, err := db.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {
 				return err
-			})
+			}
+
+			_, err := db.Exec(ctx, "delete_rate", consumer, r.erasure.Tenant)
+			return err
 		})
 	}, eraseTxOption(r.erasure))
 }

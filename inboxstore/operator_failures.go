@@ -9,12 +9,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Failing describes a retrying message: it has failed deliveries and is neither processed nor dead.
@@ -87,9 +84,6 @@ func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 //
 // Each error is truncated at 2 KiB. It is retained for [Retention.Dead], or for 30 days if dead
 // messages are kept indefinitely.
-//
-// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3, which adds inbox_schema_attempts, is
-// not applied, or if the database role cannot read its tables.
 func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inbox.Attempt, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -114,14 +108,8 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 }
 
 // failureGroups reads the errors of dead and retrying messages in one transaction, and groups them. A message that
-// crashes its process has no failure count, only expired leases. The statement named "errors" includes those
-// messages, but needs the optional table of expired leases. If that table is unavailable, a second transaction reads
-// everything again with "failing_errors", which covers only the failure counts.
+// crashes its process has no failure count, only expired leases, and counts as retrying.
 func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
-	if s.sql.errNoFailureGroups != nil {
-		return found, s.sql.errNoFailureGroups
-	}
-
 	// SQL cannot evaluate a group's pattern, so the statements preselect rows by a substring. The exact match follows
 	// below. Each statement reads the latest failures up to the limit and only then filters them, so a filter needs a
 	// higher limit.
@@ -133,30 +121,16 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	args := []any{filter.Consumer, filter.Topic, substring, filter.Age.Microseconds(), limit}
 
 	var dead, failing failureRows
-
-	// Every transaction starts with readDead. It resets both results, because an earlier transaction may have failed
-	// after reading some rows.
-	readDead := func(ctx context.Context) error {
+	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
+		// The transaction can be retried.
 		dead = failureRows{dead: true}
 		failing = failureRows{}
-		return s.db.Each(ctx, "dead_errors", args, dead.scan)
-	}
 
-	// Do would join a transaction in ctx. OutsideTransaction makes it begin a separate, read-only one.
-	err = s.queue.expiries.table.Do(txmark.OutsideTransaction(ctx), func(ctx context.Context, tx optional.Tx) error {
-		if err := readDead(ctx); err != nil {
+		if err := s.db.Each(ctx, "dead_errors", args, dead.scan); err != nil {
 			return err
 		}
-		return tx.Each(ctx, "errors", args, failing.scan)
-	}, uow.ReadOnly())
-	if errors.Is(err, errors.ErrUnsupported) {
-		err = s.db.InReadTx(ctx, func(ctx context.Context) error {
-			if err := readDead(ctx); err != nil {
-				return err
-			}
-			return s.db.Each(ctx, "failing_errors", args, failing.scan)
-		})
-	}
+		return s.db.Each(ctx, "failing_errors", args, failing.scan)
+	})
 	if err != nil {
 		return found, wrap("failure groups", err)
 	}

@@ -18,8 +18,6 @@ type Lookup = inbox.Lookup
 // The saved original of an edited message is an additional finding. The result is empty if there is
 // no record. Changes made by uncommitted transactions are not visible.
 //
-// A canceled message is reported as processed if the store cannot read inbox_stored_marks (migration 3).
-//
 // If another payload arrives with an ID that is already in use, it can be stored as a dead message under a generated ID
 // that starts with "reused-". A lookup by message ID also lists these rows, up to 100 for each consumer. They follow
 // the message's own findings, and their [inbox.Finding.MessageID] is the row's ID. Releases with row format 3 generated
@@ -40,10 +38,6 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 // rows of each. A lookup by ID also selects that ID's "reused-" rows. The last step adds why a message is not
 // running: a pause, or an earlier message with its ordering key.
 func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
-	if s.sql.errNoFind != nil {
-		return nil, s.sql.errNoFind
-	}
-
 	find := func(ctx context.Context) error {
 		found = nil // InReadTx can retry this function, so drop the findings of a failed attempt
 		var selected []messageRef
@@ -61,12 +55,9 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 
 		for _, message := range selected {
 			// read returns the rows of all consumers with this ID, and findings keeps those of message.consumer, or
-			// all if that is empty. A canceled message's rows say processed, so only its mark shows the difference.
+			// all if that is empty.
 			rows, err := s.facts.read(ctx, message.id)
 			if err != nil {
-				return err
-			}
-			if err := s.facts.loadMarksIfAvailable(ctx, rows); err != nil {
 				return err
 			}
 

@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -20,8 +19,8 @@ import (
 
 // This file implements ForgetProcessed, with which an operator prepares to rebuild a projection. It deletes a
 // consumer's inbox rows, which are its deduplication records, one page (or chunk) per transaction. It keeps those of
-// marked messages. A mark, attached to a stored row, records that a message was canceled or erased, and such a message
-// must stay a duplicate. The guard, in operator_forget_guard.go, checks that the consumer is paused or stopped.
+// messages whose stored row is canceled or erased, because they must stay duplicates. The guard, in
+// operator_forget_guard.go, checks that the consumer is paused or stopped.
 
 // forgetPageSize is the number of inbox rows that one transaction of ForgetProcessed examines.
 const forgetPageSize = 1000
@@ -50,7 +49,7 @@ const forgetPageSize = 1000
 //
 // ForgetProcessed returns [ErrConsumerRunning] if the consumer is live and not paused, and checks that
 // before each chunk. A consumer is live while a router with this store runs it, and for 25 seconds
-// after the heartbeat of any other router. If the heartbeats are unavailable, it must be paused.
+// after the heartbeat of any other router.
 // ForgetProcessed also returns that error during a pause with an end.
 //
 // ForgetProcessed waits until a pause is 5 seconds old, and then for the transactions of running
@@ -61,9 +60,6 @@ const forgetPageSize = 1000
 // under its former name. That name may belong to another service, so its records are not deleted.
 // If any remain, ForgetProcessed finishes its work and returns an error that names the former consumer.
 // The database does not record NewService in the router's Config. If that is set, the error needs no action.
-//
-// It returns [errors.ErrUnsupported] if the database lacks migration 3, which adds inbox_stored_marks, or the role
-// lacks privileges on its tables.
 func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error) {
 	if err := validateForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
 		return 0, err
@@ -182,8 +178,8 @@ type forgetRow struct {
 	id         string
 	recordedAt time.Time // when the inbox row was recorded
 
-	// The numbers of the rows that can carry the message's mark, or 0 if there is no such row. storedSeq is its
-	// processed row in the consumer's main queue, and originalSeq is the copy saved before an operator first edited it.
+	// The numbers of the rows that can record a cancellation or an erasure, or 0 if there is no such row. storedSeq is
+	// the message's finished row in the consumer's main queue. originalSeq is the copy saved before its first edit.
 	storedSeq, originalSeq int64
 }
 
@@ -195,33 +191,19 @@ type forgetPage struct {
 	hasLeased bool        // a message is running under a lease
 }
 
-// forgetTx runs the statements of inbox_cancel.sql and inbox_forget.sql in one transaction.
-type forgetTx struct {
-	cancel, forget optional.Tx
-	sql            *operatorStatements
-}
-
-// inForgetTx runs fn in a new transaction, with the store's lock timeout. The nested calls of Do share that
-// transaction, and each provides one file's statements. At Read Committed, a statement that follows a lock wait sees
-// the marks that the lock's holder has committed.
-func (f *forgetter) inForgetTx(ctx context.Context, fn func(context.Context, forgetTx) error) error {
-	return f.operator.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
-		if err := cancel.Require(ctx); err != nil { // without the marks, canceled messages would look processed
-			return err
-		}
-		return f.operator.forgetSQL.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
-			return f.operator.withLockWait(ctx, cancel, f.operator.dedup.lockWait, func() error {
-				return fn(ctx, forgetTx{cancel: cancel, forget: forget, sql: &f.operator.sql})
-			})
-		})
+// inForgetTx runs fn in a new transaction, with the store's lock timeout. At Read Committed, a statement that waits
+// for a lock sees the cancellation or erasure that the lock's holder has committed.
+func (f *forgetter) inForgetTx(ctx context.Context, fn func(context.Context) error) error {
+	return f.operator.db.Do(ctx, func(ctx context.Context) error {
+		return f.operator.withLockWait(ctx, f.operator.dedup.lockWait, func() error { return fn(ctx) })
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-// deletePage deletes the unmarked processed messages of one page, which begins after the given message ID. It
+// deletePage deletes the processed messages of one page, which begins after the given message ID. It
 // deletes their stored rows and inbox rows, and then their failure counts, dead rows and retries.
 func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPage, err error) {
-	err = f.inForgetTx(ctx, func(ctx context.Context, tx forgetTx) (err error) {
-		page, err = tx.readAndLockPage(ctx, f.consumer, after)
+	err = f.inForgetTx(ctx, func(ctx context.Context) (err error) {
+		page, err = f.readAndLockPage(ctx, f.consumer, after)
 		if err != nil {
 			return err
 		}
@@ -238,17 +220,17 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 			}
 		}
 
-		// Delete the messages' processed rows in inbox_stored. If one remained and were erased later, its mark would
+		// Delete the messages' processed rows in inbox_stored. If one remained and were erased later, it would
 		// have no inbox row, and the erased message would not be skipped.
 		if len(seqs) > 0 {
-			if _, err := tx.forget.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
+			if _, err := f.operator.db.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
 				return err
 			}
 		}
 
 		// delete_inbox deletes the inbox rows of the listed messages, if they are processed.
 		list := messageList(keys)
-		if _, err := tx.forget.Exec(ctx, "delete_inbox", list); err != nil {
+		if _, err := f.operator.db.Exec(ctx, "delete_inbox", list); err != nil {
 			return err
 		}
 
@@ -258,8 +240,8 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 }
 
 // readAndLockPage reads one page of the consumer's inbox rows, those with IDs greater than the argument after. It also
-// locks the stored rows of the processed messages, and leaves the marked ones out of the result.
-func (tx forgetTx) readAndLockPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
+// locks the stored rows of the processed messages, and leaves the canceled and erased ones out of the result.
+func (f *forgetter) readAndLockPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
 	read := 0
 	const firstEdit = 1
 	originalsQueue := consumer + rowformat.OriginalSuffix(firstEdit)
@@ -267,7 +249,7 @@ func (tx forgetTx) readAndLockPage(ctx context.Context, consumer, after string) 
 
 	// The statement returns inbox rows of every state, in any order. leased is 1 if the inbox row or the message's
 	// stored row has a lease that has not expired.
-	err = tx.forget.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
+	err = f.operator.db.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
 		var at storage.Time
@@ -291,17 +273,17 @@ func (tx forgetTx) readAndLockPage(ctx context.Context, consumer, after string) 
 		return page, err
 	}
 
-	marked, err := tx.lockAndFindMarked(ctx, page.rows)
+	retained, err := f.lockAndFindRetained(ctx, page.rows)
 	page.rows = slices.DeleteFunc(page.rows, func(row forgetRow) bool {
-		return marked[row.storedSeq] || marked[row.originalSeq]
+		return retained[row.storedSeq] || retained[row.originalSeq]
 	})
 	page.hasMore = read == forgetPageSize
 	return page, err
 }
 
-// lockAndFindMarked locks the stored rows of the messages, which excludes a concurrent erasure. It returns the
+// lockAndFindRetained locks the stored rows of the messages, which excludes a concurrent erasure. It returns the
 // numbers of those that are canceled or erased.
-func (tx forgetTx) lockAndFindMarked(ctx context.Context, messages []forgetRow) (map[int64]bool, error) {
+func (f *forgetter) lockAndFindRetained(ctx context.Context, messages []forgetRow) (map[int64]bool, error) {
 	var seqs []int64
 	for _, m := range messages {
 		seqs = append(seqs, m.storedSeq, m.originalSeq)
@@ -312,19 +294,12 @@ func (tx forgetTx) lockAndFindMarked(ctx context.Context, messages []forgetRow) 
 		return nil, nil
 	}
 
-	args := []any{seqList(seqs...)}
-	marked := map[int64]bool{}
-
-	if err := tx.forget.Run(ctx, tx.sql.lockStored, args...); err != nil {
-		return nil, err
-	}
-
-	// The statement returns each row that has a mark, with the time of its cancellation or NULL, and 1 if it is erased.
-	return marked, tx.cancel.Each(ctx, "marks", args, func(scan sqlrun.Scan) error {
-		var seq, erased int64
-		var canceled storage.Time
-		err := scan(&seq, &canceled, &erased)
-		marked[seq] = erased == 1 || !canceled.UTC().IsZero()
+	retained := map[int64]bool{}
+	return retained, f.operator.db.Each(ctx, "lock_stored", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
+		var seq int64
+		var canceledOrErased bool
+		err := scan(&seq, &canceledOrErased)
+		retained[seq] = canceledOrErased
 		return err
 	})
 }
@@ -337,8 +312,8 @@ func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match fu
 	for more := true; more; {
 		more = pace.Do(ctx, func() bool {
 			var page forgetPage
-			err = f.inForgetTx(ctx, func(ctx context.Context, tx forgetTx) (err error) {
-				page, err = tx.readAndLockPage(ctx, consumer, after)
+			err = f.inForgetTx(ctx, func(ctx context.Context) (err error) {
+				page, err = f.readAndLockPage(ctx, consumer, after)
 				return err
 			})
 
@@ -360,13 +335,13 @@ func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match fu
 //
 // A dialect needs the statement listWriters only if its query for a page does not itself wait for uncommitted rows.
 func (f *forgetter) awaitWriters(ctx context.Context) error {
+	if f.operator.listWriters == sqlrun.NoStatement {
+		return nil
+	}
+
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {
-		var open []string
-		err = f.operator.forgetSQL.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			open, err = sqlrun.All(ctx, tx.Runner, f.operator.sql.listWriters, nil, sqlrun.Column[string])
-			return err
-		}, uow.ReadOnly())
+		open, err := sqlrun.Query(ctx, f.operator.db, f.operator.listWriters, nil, sqlrun.Column[string])
 
 		// The first poll lists the transactions to wait for. Later polls only remove from that list.
 		if earlier != nil {
@@ -377,13 +352,9 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 	})
 }
 
-// readRenames returns when each consumer was renamed. It is the first step of a run, so it also reports a missing
-// statement or table before any wait.
+// readRenames returns when each consumer was renamed.
 func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err error) {
-	if f.operator.sql.errNoForget != nil {
-		return nil, f.operator.sql.errNoForget
-	}
-	err = f.inForgetTx(ctx, func(ctx context.Context, _ forgetTx) (err error) {
+	err = f.inForgetTx(ctx, func(ctx context.Context) (err error) {
 		renames, err = f.operator.facts.readRenames(ctx)
 		return err
 	})

@@ -85,10 +85,6 @@ func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
 
 // now reads the database's clock.
 func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
-	if s.sql.errNoClock != nil {
-		return time.Time{}, s.sql.errNoClock
-	}
-
 	// The statement "clock" takes no arguments, and returns the Unix time in microseconds.
 	var micros int64
 	_, err := s.retention.sql.RowInReadTx(ctx, "clock", nil, &micros)
@@ -149,11 +145,10 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	}
 
 	list, err := g.heartbeats(ctx)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return fmt.Errorf("%w: the heartbeats of migration 6 are unavailable, so pause it even if it has stopped", ErrConsumerRunning)
+	if err != nil {
+		return err
 	}
 
-	// A live heartbeat takes precedence over any other error of the read, which is returned below.
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
 			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka",
@@ -161,7 +156,7 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 		}
 	}
 
-	return err
+	return nil
 }
 
 // awaitHandlers polls, with a growing delay, until running returns false. It returns errStillHandling if that takes

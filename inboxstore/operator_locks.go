@@ -10,12 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
 // Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running handler only if they
-// must. They then lock the rows, and start again if the rows have changed. In this file, tx runs the statements of
-// inbox_cancel.sql, and a [fact] is a row as it was read.
+// must. They then lock the rows, and start again if the rows have changed. In this file, a [fact] is a row as it was
+// read.
 
 // errRowsChanged means that a message's rows have changed between reading and locking them, so the decision must be
 // made again.
@@ -48,17 +47,17 @@ func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 }
 
 // lockQueued locks the message's rows in the consumer's main queue and retry queue. It first ends the lease of each
-// row that a subscriber has claimed but not started, if the dialect has the statement unclaim. It returns a
-// tooLateError if a delivery has started, and errRowsChanged if the message has changed since c was read.
+// row that a subscriber has claimed but not started. It returns a tooLateError if a delivery has started, and
+// errRowsChanged if the message has changed since c was read.
 //
 // It updates the rows in c to match.
-func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *messageRows) error {
+func (s *sqlOperator) lockQueued(ctx context.Context, c *messageRows) error {
 	for _, row := range c.queuedRows() {
-		if row.state != storedLeased || !s.sql.hasUnclaim {
+		if row.state != storedLeased {
 			continue
 		}
 
-		ended, err := s.unclaim(ctx, tx, c, row.Seq)
+		ended, err := s.unclaim(ctx, c, row.Seq)
 		if err != nil {
 			return err
 		}
@@ -74,7 +73,7 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 		}
 	}
 
-	return s.lockAndRecheck(ctx, tx, c, c.queuedRows())
+	return s.lockAndRecheck(ctx, c, c.queuedRows())
 }
 
 // The statement unclaim skips a locked row. A running handler holds the row's lock, but so does a subscriber that
@@ -88,11 +87,11 @@ const (
 
 // unclaim ends the lease of row seq, unless its delivery has started. It returns errRowsChanged if the
 // message has changed since c was read, for example because the subscriber has released it.
-func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) (ended bool, err error) {
+func (s *sqlOperator) unclaim(ctx context.Context, c *messageRows, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
 		// A lease's owner has ClaimedSuffix until the delivery starts, and the statement changes only such a row. It
 		// makes the row pending, and undoes the attempt that the claim has counted.
-		unclaimed, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
+		unclaimed, err := s.db.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
 		if err != nil {
 			return false, err
 		}
@@ -101,7 +100,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 		}
 
 		// Without rows to lock, this only checks that the message is unchanged.
-		if err := s.lockAndRecheck(ctx, tx, c, nil); err != nil {
+		if err := s.lockAndRecheck(ctx, c, nil); err != nil {
 			return false, err
 		}
 
@@ -118,11 +117,11 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 // message has changed since c was read.
 //
 // The origin is the header in a row's metadata, which says under which IDs and keys the message is deduplicated.
-func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
+func (s *sqlOperator) lockAndRecheck(ctx context.Context, c *messageRows, rows []*fact) error {
 	for _, row := range rows {
 		// The statement locks the row only if the row still has the state that was read.
 		var metadata string
-		found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
+		found, err := s.db.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
 		if err != nil {
 			return err
 		}
@@ -155,12 +154,12 @@ func isSameRow(a, b *fact) bool {
 	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
 }
 
-// withLockWait calls fn with the lock timeout of tx set to wait, and then restores the previous timeout, because the
+// withLockWait calls fn with the transaction's lock timeout set to wait, and then restores the previous one, because the
 // transaction may continue. If fn fails, the rollback restores it. The statement sets a timeout and returns the
-// previous one. In a dialect without that statement, the connection's timeout applies.
-func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
+// previous one. On MySQL, MariaDB and SQLite, the connection's timeout applies.
+func (s *sqlOperator) withLockWait(ctx context.Context, wait time.Duration, fn func() error) error {
 	var before string
-	if _, err := tx.Row(ctx, s.sql.swapLockTimeout, []any{lockTimeout(wait)}, &before); err != nil {
+	if _, err := s.db.Row(ctx, s.swapLockTimeout, []any{lockTimeout(wait)}, &before); err != nil {
 		return err
 	}
 
@@ -168,6 +167,6 @@ func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait tim
 		return err
 	}
 
-	_, err := tx.Row(ctx, s.sql.swapLockTimeout, []any{before}, new(string))
+	_, err := s.db.Row(ctx, s.swapLockTimeout, []any{before}, new(string))
 	return err
 }

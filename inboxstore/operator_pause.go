@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
 // Pause is the argument of [Store.Pause]. The alias is for programs in which a variable named
@@ -23,8 +22,7 @@ type Pause = inbox.Pause
 // paused for at least as long, or if p.Until has passed.
 //
 // Pause writes in the transaction of ctx, if there is one, so a handler's error also rolls back its
-// pause. Pause returns [errors.ErrUnsupported] if the database lacks migration 3, which adds
-// inbox_schema_pauses, or the role lacks privileges on its tables. p.Until also needs migration 10.
+// pause.
 //
 // A pause also covers retries, replays, accepted messages and every [Subscriber]. A handler whose
 // inbox is off obeys it if its router has Config.Inbox. Adding Config.Service copies the pause to
@@ -40,8 +38,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 // Resume ends the pause of a consumer, with or without an end, and reports whether it was paused.
 // See [Store.Pause].
 //
-// The paused time does not count toward the grace period of RetryAfter errors, unless the role
-// cannot update inbox_failures.
+// The paused time does not count toward the grace period of RetryAfter errors.
 //
 // The messages that the pause has stored are then delivered as follows:
 //   - With an ordering key, or from an ordered subscriber: in the order of each key or topic.
@@ -88,12 +85,10 @@ func validateStoreAndConsumer(storeErr error, consumer string) error {
 // the time of the first failure forward, so that the pause does not use up the period.
 
 // extendGrace moves the first failure of the consumer's messages forward by the time that has passed since the given
-// time, at most to the present. It does nothing if the dialect lacks the statement.
+// time, at most to the present.
 func (s *sqlOperator) extendGrace(ctx context.Context, consumer string, since time.Time) error {
-	if !s.sql.hasExtendGrace {
-		return nil
-	}
-	// The update is unsupported if the database role cannot write inbox_failures. Such a role must still be able to
-	// resume, so that error is ignored.
-	return optional.IgnoreUnsupported(s.graceSQL.Exec(ctx, "extend_grace", []any{consumer, since.UnixMicro()}))
+	return s.db.Do(ctx, func(ctx context.Context) error {
+		_, err := s.db.Exec(ctx, "extend_grace", consumer, since.UnixMicro())
+		return err
+	})
 }

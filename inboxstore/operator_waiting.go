@@ -88,7 +88,7 @@ func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload boo
 	// The statement selects the pending and running rows of inbox_stored that are in a retry queue or have an error
 	// text. It omits the messages that another delivery has processed.
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	found, err = sqlrun.AllInNewTx(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
+	found, err = sqlrun.AllInNewTx(ctx, s.db, "list_postponed", args, scanWaiting, uow.ReadOnly())
 	return found, wrap("list retrying messages", err)
 }
 
@@ -143,7 +143,7 @@ func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, err
 	// The statement sets the due time to now for each pending row that has an error and is not due yet. It returns the
 	// queue name of each changed row, which for a retry queue differs from the consumer's name.
 	changed, queues, err := s.changeInPages(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
-		return queryConsumers(ctx, s.db, s.sql.retryNow, seqList(page...))
+		return queryConsumers(ctx, s.db, "retry_now", seqList(page...))
 	})
 	consumers := make([]string, len(queues))
 	for i, queue := range queues {
@@ -209,10 +209,9 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 // does not affect the others.
 func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (consumers []string, _ error) {
 	// rest holds the rows that need a transaction each. Those are the rows that giveUpMany could not decide, or the
-	// whole page if it has one row or the dialect lacks the bulk statements. Dividing a page thus ends at single
-	// rows.
+	// whole page if it has one row. Dividing a page thus ends at single rows.
 	rest := page
-	if s.retries.transitions.usesBulk(len(page)) {
+	if len(page) > 1 {
 		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
 			consumers, rest, err = s.retries.transitions.giveUpMany(ctx, page, escape)
 			return err

@@ -8,21 +8,22 @@
 -- record: 'taken' for inbox_messages, 'stored' for inbox_stored, or 'failed' for inbox_failures.
 --
 -- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
--- number of failed deliveries, last error, record time, finish time, lease expiry and current time.
+-- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
+-- 1 if the row is erased, and 1 if it is stripped.
 -- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
 --
 -- Arguments: $1 message ID.
 -- name: find_message
-{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now
+{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, 0, 0
 FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = $1
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
-       o.due_at, o.finished_at, o.lease_until, k.now
+       o.due_at, o.finished_at, o.lease_until, k.now, CASE WHEN o.erased_at IS NULL THEN 0 ELSE 1 END, o.stripped
 FROM {queues}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer AND o.message_id = $1
 UNION ALL
-SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now
+SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now, 0, 0
 FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;
@@ -65,12 +66,6 @@ FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = {key $1, 0x00, $2}
 ORDER BY 1;
 
--- The sequence numbers of up to $3 rows in the state {1}, from all retry queues together.
--- part: failed
-(SELECT o.seq FROM {queues}
- STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due) ON o.consumer = k.consumer AND o.state = {1}
- WHERE RIGHT(k.consumer, LENGTH($4)) = $4 LIMIT $3)
-
 -- Finds messages with the given tenant and idempotency key that are dead or in a retry queue.
 -- Returns the queue name and message ID of up to 100 of them.
 --
@@ -79,9 +74,6 @@ ORDER BY 1;
 --   $2  idempotency key
 --   $3  number of rows to examine
 --   $4  suffix of retry queue names
---
--- Without the indexes of migration 5, the search is limited to the $3 most recent dead messages and
--- $3 unclaimed and $3 running rows of the retry queues.
 -- name: find_former_holder
 SELECT o.consumer, o.message_id FROM inbox_stored AS o FORCE INDEX (inbox_stored_failed_key)
 WHERE o.idempotency_key = $2 AND o.state IN ('accepted', 'leased', 'dead') AND o.tenant_id = $1
@@ -91,7 +83,7 @@ ORDER BY o.seq LIMIT 100;
 -- The result columns of find_staged and find_staged_key.
 -- part: staged
 o.topic, o.message_id, o.state, o.seq, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
-       o.due_at, o.finished_at, o.lease_until, {now}
+       o.due_at, o.finished_at, o.lease_until, {now}, o.erased_at IS NOT NULL
 
 -- The part of {1} before its first 0x00 byte. {1} is a value of outbox_messages_ids.identity, which
 -- consists of the letter 'i', the topic, a 0x00 byte and the message ID. The result is therefore
@@ -102,7 +94,7 @@ SUBSTRING_INDEX({1}, 0x00, 1)
 -- Returns every outbox row with the given message ID, across all topics.
 --
 -- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
--- rejections, last error, due time, finish time, lease expiry and current time.
+-- rejections, last error, due time, finish time, lease expiry, current time and whether the row is erased.
 --
 -- Arguments: $1 message ID.
 --

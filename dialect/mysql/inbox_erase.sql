@@ -8,15 +8,15 @@
 -- Further arguments: $2 sequence number after which the page starts, $3 page size.
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL. Custom dialects may have scan_stored instead, without that column.
+-- inbox row, and is otherwise NULL.
 -- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
-       CASE WHEN o.finished_at = 0 AND (SELECT k.erased_at FROM inbox_stored_marks AS k WHERE k.seq = o.seq) IS NOT NULL THEN 0
+       CASE WHEN o.stripped AND o.erased_at IS NOT NULL THEN 0
             WHEN COALESCE(NULLIF(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = SUBSTRING_INDEX({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1 THEN 1 ELSE 0 END,
-       CASE WHEN o.state <> 'processed' AND o.tenant_id = ''
+       CASE WHEN o.state NOT IN ('processed', 'canceled') AND o.tenant_id = ''
                  AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
 FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq > $2 ORDER BY o.seq LIMIT $3;
 
@@ -76,21 +76,17 @@ WHERE box = 'inbox' AND name = $1 AND message_id = $2 AND (LENGTH($3) = 0 OR ten
 -- name: delete_tenant_attempts
 DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1 AND message_id = $2 AND tenant_id = $3;
 
--- Removes the data of a locked, processed row.
+-- Removes the data of a locked row that is processed or canceled.
 --
 -- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.
 -- name: erase
 UPDATE inbox_stored
-SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = $2
+SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = $2, erased_at = {now},
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = $1;
 
--- Arguments: $1 sequence number.
--- name: mark_erased
-INSERT INTO inbox_stored_marks (seq, erased_at) VALUES ($1, {now})
-ON DUPLICATE KEY UPDATE erased_at = {now};
-
--- Inserts a stripped row (see strip in inbox_cancel.sql) for each listed message that is processed and
--- has no row in its consumer's main queue. Returns the sequence numbers of the new rows.
+-- Inserts a stripped, erased row for each listed message that is processed and has no row in its
+-- consumer's main queue.
 --
 -- Arguments: $1 JSON array of {consumer, id}.
 --
@@ -103,20 +99,12 @@ SELECT COUNT(*) INTO @inbox_count FROM (SELECT m.state FROM {messages $1} {inbox
     WHERE m.state = 'p' AND (
         SELECT MAX(o.seq + 0) FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = m.consumer AND o.message_id = m.message_id) IS NULL) AS bare;
 {number_in inbox_stored};
-INSERT INTO inbox_stored (seq, consumer, message_id, tenant_id, state, topic, payload, metadata, finished_at)
-SELECT {first} + ROW_NUMBER() OVER (), m.consumer, m.message_id, m.tenant_id, 'processed', '', '', '{}', 0
+INSERT INTO inbox_stored (seq, consumer, message_id, tenant_id, state, topic, payload, metadata, stripped, finished_at, erased_at)
+SELECT {first} + ROW_NUMBER() OVER (), m.consumer, m.message_id, m.tenant_id, 'processed', '', '', '{}', TRUE, {now}, {now}
 FROM {found @inbox_rows} STRAIGHT_JOIN inbox_messages AS m {of_found m};
-SELECT {first} + g.place FROM JSON_TABLE(@inbox_rows, '$[*]' COLUMNS (place FOR ORDINALITY)) AS g;
 
 -- part: inbox_row
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = g.consumer AND m.message_id = g.id
-
--- Marks the rows of insert_stripped as erased. It replaces the mark of a deleted row with the same number.
---
--- Arguments: $1 JSON array of sequence numbers.
--- name: mark_stripped
-INSERT INTO inbox_stored_marks (seq, erased_at) SELECT g.seq, {now} FROM {seqs $1}
-ON DUPLICATE KEY UPDATE canceled_at = NULL, erased_at = {now};
 
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --

@@ -11,7 +11,7 @@ FROM inbox_messages FORCE INDEX (PRIMARY)
 SELECT COUNT(*) INTO @inbox_count FROM (SELECT message_id {next_rows} FOR UPDATE) AS held;
 SELECT m.message_id, m.state, m.recorded_at,
        CASE WHEN COALESCE(m.lease_until, (SELECT MAX(o.lease_until) {stored_in $1})) > {now} THEN 1 ELSE 0 END,
-       COALESCE((SELECT MAX(IF(o.state = 'processed', o.seq, 0)) {stored_in $1}), 0),
+       COALESCE((SELECT MAX(IF(o.state IN ('processed', 'canceled'), o.seq, 0)) {stored_in $1}), 0),
        COALESCE((SELECT MAX(o.seq + 0) {stored_in $4}), 0)
 FROM (SELECT message_id, state, recorded_at, lease_until {next_rows}) AS m;
 
@@ -20,7 +20,8 @@ FROM (SELECT message_id, state, recorded_at, lease_until {next_rows}) AS m;
 FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = {1} AND o.message_id = m.message_id
 
 -- name: lock_stored
-SELECT o.seq FROM {seqs $1} {row inbox_stored} {lock o};
+SELECT o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN 1 ELSE 0 END
+FROM {seqs $1} {row inbox_stored} {lock o};
 
 -- name: delete_stored
 DELETE o FROM {seqs $1} {row inbox_stored};

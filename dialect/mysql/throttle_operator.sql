@@ -10,6 +10,10 @@ EXISTS (SELECT 1 FROM information_schema.tables
 -- name: available
 SELECT {visible inbox_stored_throttles} AND {visible inbox_stored_rates};
 
+-- name: installed
+SELECT {visible inbox_stored_throttles} OR {visible inbox_stored_rates},
+       EXISTS (SELECT 1 {indexes_of inbox_stored} AND index_name = {name_of inbox_stored_tenant_due});
+
 -- name: limited
 SELECT consumer, limit_name, {now} - NULLIF(started_at, 0) FROM inbox_stored_throttles WHERE limited_at >= {now} - $1;
 

@@ -8,26 +8,27 @@
 -- record: 'taken' for inbox_messages, 'stored' for inbox_stored, or 'failed' for inbox_failures.
 --
 -- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
--- number of failed deliveries, last error, record time, finish time, lease expiry and current time.
+-- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
+-- 1 if the row is erased, and 1 if it is stripped.
 -- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
 --
 -- Arguments: $1 message ID.
 -- name: find_message
 SELECT 'taken', m.consumer, m.state::text, 0::bigint, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        (extract(epoch FROM m.recorded_at) * 1000000)::bigint, NULL::bigint, (extract(epoch FROM m.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, 0, 0
 FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_messages WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS m
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, CASE WHEN o.erased_at IS NULL THEN 0 ELSE 1 END, o.stripped::int
 FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_stored WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS o
 UNION ALL
 SELECT 'failed', f.consumer, '', 0::bigint, f.topic, '', '', f.attempts, f.last_error,
-       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, 0, 0
 FROM {consumers_of inbox_failures} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS f
 ORDER BY 2, 4;
@@ -69,12 +70,6 @@ SELECT k.consumer, found.message_id
 FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (SELECT * FROM {row_by_key m.consumer = k.consumer AND m.tenant_id = $1::text AND m.idempotency_key BETWEEN $2::text AND $2::text}) AS found
 ORDER BY 1;
 
--- part: keys_in_queue
-SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE consumer = k.consumer
-
--- Without an index on the idempotency key, the search is limited to the $3 most recent dead messages
--- and $3 rows of the retry queues. A retry queue is read in the order of its three partial indexes.
---
 -- Finds messages with the given tenant and idempotency key that are dead or in a retry queue.
 -- Returns the queue name and message ID of up to 100 of them.
 --
@@ -96,14 +91,14 @@ ORDER BY seq LIMIT 100;
 -- Returns every outbox row with the given message ID, across all topics.
 --
 -- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
--- rejections, last error, due time, finish time, lease expiry and current time.
+-- rejections, last error, due time, finish time, lease expiry, current time and whether the row is erased.
 --
 -- Arguments: $1 message ID.
 -- name: find_staged
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.erased_at IS NOT NULL
 FROM {topics_by message_id FROM outbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM outbox_messages WHERE topic = k.topic AND message_id = $1::text OFFSET 0) AS o
 ORDER BY 1, 4;
@@ -115,5 +110,5 @@ ORDER BY 1, 4;
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.erased_at IS NOT NULL
 FROM outbox_messages AS o WHERE o.tenant_id = $1::text AND o.idempotency_key = $2::text;

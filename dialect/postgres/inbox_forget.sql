@@ -1,6 +1,5 @@
--- Statements that delete one consumer's inbox rows, for PostgreSQL. Forgetting also uses the marks of
--- inbox_cancel.sql and the statements that purge related rows. Times are microseconds since the Unix
--- epoch.
+-- Statements that delete one consumer's inbox rows, for PostgreSQL. Forgetting also uses the
+-- statements that purge related rows. Times are microseconds since the Unix epoch.
 
 -- Returns the other transactions that have written to inbox_messages and have not ended. A running
 -- handler's inbox row is invisible, so the store waits for these. A dialect whose page statement waits
@@ -13,7 +12,7 @@ WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted AND relati
 -- Returns the next inbox rows of a consumer by message ID, in any order. Columns:
 --   - the message ID, state and record time
 --   - 1 if the inbox row or the stored row has a lease that has not expired, and otherwise 0
---   - the sequence number of the message's processed stored row, or 0
+--   - the sequence number of the message's processed or canceled stored row, or 0
 --   - the sequence number of its row in the queue $4, or 0
 --
 -- Arguments: $1 consumer, $2 message ID after which the page starts, $3 page size, $4 queue of the
@@ -21,17 +20,18 @@ WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted AND relati
 -- name: page
 SELECT m.message_id, m.state::text, (extract(epoch FROM m.recorded_at) * 1000000)::bigint,
        CASE WHEN greatest(m.lease_until, o.lease_until) > statement_timestamp() THEN 1 ELSE 0 END,
-       CASE WHEN o.state = 'processed' THEN o.seq ELSE 0 END,
+       CASE WHEN o.state IN ('processed', 'canceled') THEN o.seq ELSE 0 END,
        coalesce((SELECT seq FROM inbox_stored WHERE consumer = $4::text AND message_id = m.message_id), 0)
 FROM (SELECT message_id, state, recorded_at, lease_until FROM inbox_messages
       WHERE consumer = $1::text AND message_id > $2::text ORDER BY message_id LIMIT $3::int) AS m
 LEFT JOIN LATERAL (SELECT seq, state, lease_until FROM inbox_stored WHERE consumer = $1::text AND message_id = m.message_id OFFSET 0) AS o ON true;
 
--- Locks stored rows. The result is ignored. SQLite has one writer, and does not need this statement.
+-- Locks stored rows. Columns: the sequence number, and 1 if the row is canceled or erased.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: lock_stored
-SELECT seq FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) FOR UPDATE;
+SELECT o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN 1 ELSE 0 END
+FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) FOR UPDATE;
 
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: delete_stored

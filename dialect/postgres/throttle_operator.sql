@@ -1,10 +1,17 @@
 -- Statements that show throttled consumers and erase their tenants, for PostgreSQL. They need
--- migrations/optional/throttle.sql. Most databases lack it, so callers run available first.
+-- migrations/optional/throttle.sql. Most databases lack it, so callers run available or installed first.
 
 -- Reports whether the tables can be read. Tables in another schema belong to another inbox.
 -- name: available
 SELECT {readable inbox_stored_throttles} AND {readable inbox_stored_rates} AND count(DISTINCT relnamespace) = 1
 FROM pg_catalog.pg_class WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'));
+
+-- Reports whether the catalog lists one of the tables, whatever the role's privileges. The second column is for a
+-- database whose catalog hides tables from the role, and reports whether the throttle's indexes exist.
+-- name: installed
+SELECT count(*) > 0, false FROM pg_catalog.pg_class
+WHERE oid IN (to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'))
+  AND relnamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = to_regclass('inbox_stored'));
 
 -- Returns the consumers that reached a limit in the last $1 microseconds. Columns: consumer, limit, and
 -- the microseconds since a message last started, or NULL. The order lets the plan avoid a disabled table scan.

@@ -8,7 +8,8 @@
 -- record: 'taken' for inbox_messages, 'stored' for inbox_stored, or 'failed' for inbox_failures.
 --
 -- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
--- number of failed deliveries, last error, record time, finish time, lease expiry and current time.
+-- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
+-- 1 if the row is erased, and 1 if it is stripped.
 -- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
 --
 -- Arguments: ?1 message ID.
@@ -28,17 +29,17 @@ WITH RECURSIVE taking(consumer) AS (
 )
 SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        m.recorded_at, NULL, m.lease_until,
-       CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+       CAST(unixepoch('subsec') * 1000000 AS INTEGER), 0, 0
 FROM taking AS k CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND {selective m.message_id = ?1}
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,
        o.finished_at, o.lease_until,
-       CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+       CAST(unixepoch('subsec') * 1000000 AS INTEGER), CASE WHEN o.erased_at IS NULL THEN 0 ELSE 1 END, o.stripped
 FROM storing AS k CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND {selective o.message_id = ?1}
 UNION ALL
 SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
-       f.last_failed_at, NULL, NULL, CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+       f.last_failed_at, NULL, NULL, CAST(unixepoch('subsec') * 1000000 AS INTEGER), 0, 0
 FROM failing AS k CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND {selective f.message_id = ?1}
 ORDER BY 2, 4;
 
@@ -93,9 +94,6 @@ ORDER BY 1;
 --   ?2  idempotency key
 --   ?3  number of rows to examine
 --   ?4  suffix of retry queue names
---
--- Without an index on the idempotency key, the search is limited to the ?3 most recent dead messages
--- and ?3 rows of the retry queues.
 -- name: find_former_holder
 SELECT o.consumer, o.message_id FROM inbox_stored AS o
 WHERE {by_index o} AND {failed o} AND {other_id o} IN (0, 1) AND o.idempotency_key = ?2 AND o.tenant_id = ?1 AND ?3 > 0
@@ -105,7 +103,7 @@ ORDER BY +o.seq LIMIT 100;
 -- Returns every outbox row with the given message ID, across all topics.
 --
 -- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
--- rejections, last error, due time, finish time, lease expiry and current time.
+-- rejections, last error, due time, finish time, lease expiry, current time and whether the row is erased.
 --
 -- Arguments: ?1 message ID.
 -- name: find_staged
@@ -117,7 +115,7 @@ WITH RECURSIVE sending(topic) AS (
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,
        o.finished_at, o.lease_until,
-       CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+       CAST(unixepoch('subsec') * 1000000 AS INTEGER), o.erased_at IS NOT NULL
 FROM sending AS k CROSS JOIN outbox_messages AS o ON o.topic = k.topic AND {selective o.message_id = ?1}
 ORDER BY 1, 4;
 
@@ -128,5 +126,5 @@ ORDER BY 1, 4;
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,
        o.finished_at, o.lease_until,
-       CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+       CAST(unixepoch('subsec') * 1000000 AS INTEGER), o.erased_at IS NOT NULL
 FROM outbox_messages AS o WHERE o.tenant_id = ?1 AND o.idempotency_key = ?2;

@@ -1,19 +1,6 @@
 -- Statements that cancel and reschedule stored inbox messages, for SQLite.
 --
--- A canceled row has the state 'processed', so that no release delivers it, and a row in
--- inbox_stored_marks. Times are microseconds since the Unix epoch.
-
--- Returns the sequence number of each marked row, the time of its cancellation or NULL, and 1 if
--- it is erased. A mark counts only if the row agrees with it, because the sequence number of a
--- deleted row can be used again before the purge has deleted its mark.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: marks
-SELECT o.seq, CASE WHEN k.canceled_at >= o.finished_at THEN k.canceled_at END,
-       CASE WHEN k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}'
-                 AND coalesce(o.ordering_key, o.content_type, o.source) IS NULL THEN 1 ELSE 0 END
-FROM inbox_stored AS o CROSS JOIN inbox_stored_marks AS k ON k.seq = o.seq
-WHERE {listed ?1};
+-- Times are microseconds since the Unix epoch.
 
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --
@@ -35,19 +22,15 @@ WHERE seq = ?1 AND instr(lease_owner, ?2) > 0;
 -- name: reschedule
 UPDATE inbox_stored SET due_at = ?2 WHERE seq = ?1;
 
--- Finishes a locked row, ends its lease and moves it to its consumer's main queue.
+-- Cancels a locked row, ends its lease and moves it to its consumer's main queue.
 --
 -- Arguments: ?1 sequence number, ?2 consumer, ?3 time of the cancellation.
--- name: finish
+-- name: cancel
 UPDATE inbox_stored
-SET consumer = ?2, state = 'processed', finished_at = ?3, rejections = 0,
-    lease_token = NULL, lease_owner = NULL, lease_until = NULL
+SET consumer = ?2, state = 'canceled', finished_at = ?3, rejections = 0,
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL, erased_at = NULL, stripped = 0,
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = ?1;
-
--- Arguments: ?1 sequence number, ?2 time of the cancellation.
--- name: mark_canceled
-INSERT INTO inbox_stored_marks (seq, canceled_at) VALUES (?1, ?2)
-ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = NULL;
 
 -- Marks a message's inbox row as processed and ends its lease. It affects no row if the state has
 -- changed.
@@ -56,52 +39,3 @@ ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = 
 -- name: record
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = ?4
 WHERE consumer = ?1 AND message_id = ?2 AND state = ?3;
-
--- The number of inbox rows of the row o.
--- part: inbox_rows
-(SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
-
--- Returns the oldest processed rows that have exceeded the retention and are not stripped.
--- The second column is 1 if the row has a mark that counts and its message has an inbox row.
---
--- Arguments: ?1 retention in microseconds, ?2 maximum number of rows.
--- name: expired
-SELECT o.seq, coalesce((
-    SELECT {inbox_rows} FROM inbox_stored_marks AS k
-    WHERE k.seq = o.seq AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}')), 0)
-FROM inbox_stored AS o
-WHERE o.state = 'processed' AND o.state IN ('processed', 'dead') AND o.finished_at > 0 AND o.finished_at < {now} - ?1
-ORDER BY o.finished_at LIMIT ?2;
-
--- Removes the content of expired rows that remain for their marks. The finish time becomes the Unix
--- epoch, which excludes them from the statement expired. purge_rest in dead.sql deletes them.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: strip
-UPDATE inbox_stored AS o
-SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, finished_at = 0
-WHERE {listed ?1};
-
--- Arguments: ?1 JSON array of sequence numbers.
--- name: delete_expired
-DELETE FROM inbox_stored AS o WHERE {listed ?1};
-
--- Returns one page of marks: the sequence number, and whether the marked row is gone, or is stripped
--- and has no inbox row.
---
--- Arguments: ?1 sequence number after which the page starts, ?2 page size.
--- name: sweep
-SELECT k.seq, (SELECT count(*) FROM inbox_stored AS o WHERE o.seq = k.seq AND (o.finished_at IS NOT 0 OR {inbox_rows} > 0)) = 0
-FROM inbox_stored_marks AS k WHERE k.seq > ?1 ORDER BY k.seq LIMIT ?2;
-
--- Deletes stripped rows whose inbox row no longer exists. It runs before purge, with its argument.
--- name: purge_stripped
-DELETE FROM inbox_stored AS o
-WHERE {listed ?1} AND o.state = 'processed' AND o.finished_at = 0 AND {inbox_rows} = 0;
-
--- Deletes marks whose row no longer exists.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: purge
-DELETE FROM inbox_stored_marks AS k
-WHERE k.seq IN (SELECT value FROM json_each(?1)) AND NOT EXISTS (SELECT 1 FROM inbox_stored AS o WHERE o.seq = k.seq);

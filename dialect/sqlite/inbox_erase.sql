@@ -8,15 +8,15 @@
 -- Further arguments: ?2 sequence number after which the page starts, ?3 page size.
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL. Custom dialects may have scan_stored instead, without that column.
+-- inbox row, and is otherwise NULL.
 -- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
-       CASE WHEN o.finished_at = 0 AND (SELECT k.erased_at FROM inbox_stored_marks AS k WHERE k.seq = o.seq) IS NOT NULL THEN 0
+       CASE WHEN o.stripped AND o.erased_at IS NOT NULL THEN 0
             WHEN coalesce(nullif(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = substr({owner o.consumer}, 1, instr(o.consumer || ' (as it was ', ' (as it was ') - 1) AND m.message_id = o.message_id)) = ?1 THEN 1 ELSE 0 END,
-       CASE WHEN o.state <> 'processed' AND o.tenant_id = ''
+       CASE WHEN o.state NOT IN ('processed', 'canceled') AND o.tenant_id = ''
                  AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
 FROM inbox_stored AS o WHERE {seq o} > ?2 ORDER BY o.seq LIMIT ?3;
 
@@ -69,36 +69,25 @@ WHERE box = 'inbox' AND name = ?1 AND {selective message_id = ?2} AND (length(?3
 -- name: delete_tenant_attempts
 DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND {selective message_id = ?2} AND tenant_id = ?3;
 
--- Removes the data of a locked, processed row.
+-- Removes the data of a locked row that is processed or canceled.
 --
 -- Arguments: ?1 sequence number, ?2 the editor's line for the original of an edited message, or NULL.
 -- name: erase
 UPDATE inbox_stored
-SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = ?2
+SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = ?2, erased_at = {now},
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = ?1;
 
--- Arguments: ?1 sequence number.
--- name: mark_erased
-INSERT INTO inbox_stored_marks (seq, erased_at) VALUES (?1, {now})
-ON CONFLICT (seq) DO UPDATE SET erased_at = excluded.erased_at;
-
--- Inserts a stripped row (see strip in inbox_cancel.sql) for each listed message that is processed and
--- has no row in its consumer's main queue. Returns the sequence numbers of the new rows.
+-- Inserts a stripped, erased row for each listed message that is processed and has no row in its
+-- consumer's main queue.
 --
 -- Arguments: ?1 JSON array of {consumer, id}.
 -- name: insert_stripped
-INSERT INTO inbox_stored (consumer, message_id, tenant_id, state, topic, payload, metadata, finished_at)
-SELECT m.consumer, m.message_id, m.tenant_id, 'processed', '', x'', '{}', 0
+INSERT INTO inbox_stored (consumer, message_id, tenant_id, state, topic, payload, metadata, stripped, finished_at, erased_at)
+SELECT m.consumer, m.message_id, m.tenant_id, 'processed', '', x'', '{}', 1, {now}, {now}
 FROM json_each(?1) AS g CROSS JOIN inbox_messages AS m ON m.consumer = g.value ->> 'consumer' AND {selective m.message_id = g.value ->> 'id'}
 WHERE m.state = 'p'
-ON CONFLICT (consumer, message_id) DO NOTHING
-RETURNING seq;
-
--- Marks the rows of insert_stripped as erased. It replaces the mark of a deleted row with the same number.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: mark_stripped
-INSERT OR REPLACE INTO inbox_stored_marks (seq, erased_at) SELECT value, {now} FROM json_each(?1);
+ON CONFLICT (consumer, message_id) DO NOTHING;
 
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --

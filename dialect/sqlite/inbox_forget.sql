@@ -4,7 +4,7 @@
 -- name: page
 SELECT m.message_id, m.state, CAST(m.recorded_at AS INTEGER),
        CASE WHEN coalesce(m.lease_until, (SELECT o.lease_until {stored_in ?1})) > {now} THEN 1 ELSE 0 END,
-       coalesce((SELECT iif(o.state = 'processed', o.seq, 0) {stored_in ?1}), 0),
+       coalesce((SELECT iif(o.state IN ('processed', 'canceled'), o.seq, 0) {stored_in ?1}), 0),
        coalesce((SELECT o.seq {stored_in ?4}), 0)
 FROM inbox_messages AS m {sorted}
 WHERE m.consumer = ?1 AND {selective m.message_id > ?2} ORDER BY m.message_id LIMIT ?3;
@@ -12,6 +12,10 @@ WHERE m.consumer = ?1 AND {selective m.message_id > ?2} ORDER BY m.message_id LI
 -- The row o of the message m in the queue {1}.
 -- part: stored_in
 FROM inbox_stored AS o WHERE o.consumer = {1} AND o.message_id = m.message_id
+
+-- name: lock_stored
+SELECT o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN 1 ELSE 0 END
+FROM inbox_stored AS o WHERE {listed ?1};
 
 -- name: delete_stored
 DELETE FROM inbox_stored AS o WHERE {listed ?1};

@@ -4,6 +4,9 @@
 -- name: available
 SELECT count(*) = 2 FROM sqlite_master WHERE name IN (trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'));
 
+-- name: installed
+SELECT count(*) > 0, 0 FROM sqlite_master WHERE name IN (trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'));
+
 -- name: limited
 SELECT consumer, limit_name, {now} - nullif(started_at, 0) FROM inbox_stored_throttles WHERE limited_at >= {now} - ?1;
 

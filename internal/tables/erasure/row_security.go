@@ -2,6 +2,7 @@ package erasure
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
@@ -13,6 +14,19 @@ import (
 
 // PostgreSQL's row-level security policies hide rows from a role without any error. An erasure can then succeed and
 // still leave data behind. The functions in this file tell the operator about that possibility.
+
+// RequireAllRowsVisible fails if policies can hide rows of the library's tables from the role. The stores call it
+// before an erasure or a dry run.
+func RequireAllRowsVisible(ctx context.Context, work *uow.UnitOfWork) error {
+	active, err := backend.Of(work).RowSecurity(ctx)
+	if err != nil {
+		return err
+	}
+	if active.Found() {
+		return fmt.Errorf("%s; %s", active.Cause, active.Remedy)
+	}
+	return nil
+}
 
 // WarnOfRowSecurity logs a warning if policies may have hidden rows from an erasure. The stores' Erase methods call
 // it. A store has no logger, so the warning goes to logline.Unset, which passes it to slog's default logger.
