@@ -1,7 +1,29 @@
 -- This migration is incompatible: stop every process that uses the tables first. It moves the facts of seven side
--- tables into columns, and adds the state 'canceled'. It does not rewrite inbox_messages.
+-- tables into columns, and adds the state 'canceled'. It does not rewrite inbox_messages. Apply it in one transaction.
 
 -- +goose Up
+
+-- Other sessions queue behind a statement that waits for a lock, so the wait is short, and the outbox comes last. It
+-- exceeds the default deadlock_timeout, after which an autovacuum gives way. With row_security off, a policy that
+-- would hide rows from the conversion causes an error.
+-- +goose StatementBegin
+DO $$ BEGIN
+    PERFORM set_config(name, '0', true) FROM pg_catalog.pg_settings WHERE name IN ('statement_timeout', 'transaction_timeout');
+    SET LOCAL lock_timeout = '2s';
+    SET LOCAL row_security = off;
+
+    IF (SELECT count(DISTINCT relnamespace) FROM pg_catalog.pg_class WHERE oid = ANY (ARRAY[
+        'inbox_stored', 'inbox_stored_marks', 'inbox_stored_expiries', 'outbox_messages', 'outbox_messages_marks',
+        'outbox_messages_unclassified', 'outbox_messages_errors', 'inbox_schema_pause_ends', 'inbox_schema_reports']::regclass[])) > 1
+    THEN
+        RAISE 'search_path finds the tables of migrations 1 to 10 in several schemas; create the missing ones beside inbox_stored';
+    END IF;
+
+    LOCK TABLE inbox_schema, inbox_schema_routers, inbox_schema_reports, inbox_schema_pauses, inbox_schema_pause_ends,
+        inbox_messages, inbox_stored, inbox_stored_marks, inbox_stored_expiries,
+        outbox_messages_marks, outbox_messages_unclassified, outbox_messages_errors, outbox_messages;
+END $$;
+-- +goose StatementEnd
 
 -- The rules of a row's state. PostgreSQL parses a CHECK again for every statement, but caches a function.
 -- +goose StatementBegin
@@ -77,7 +99,21 @@ ALTER TABLE inbox_schema_routers
     ADD standalone boolean NOT NULL DEFAULT false,
     ADD timeouts text NOT NULL DEFAULT '[]';
 
-DROP INDEX inbox_stored_finished, outbox_messages_finished;
+-- inbox_messages_handled has replaced inbox_messages_age. A bare index name could resolve to another schema, so the
+-- indexes are found through their tables.
+-- +goose StatementBegin
+DO $$ DECLARE own regclass;
+BEGIN
+    FOR own IN
+        SELECT i.indexrelid FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS c ON c.oid = i.indexrelid
+        WHERE i.indrelid IN ('inbox_messages'::regclass, 'inbox_stored'::regclass, 'outbox_messages'::regclass)
+          AND c.relname IN (SELECT replace(name, '"', '') FROM unnest(ARRAY[
+              'inbox_messages_age', 'inbox_stored_finished', 'outbox_messages_finished']) AS name)
+    LOOP
+        EXECUTE 'DROP INDEX ' || own;
+    END LOOP;
+END $$;
+-- +goose StatementEnd
 
 -- A side row can outlive its message, whose number can then be used again. It counts only if the message's row
 -- agrees with it.
@@ -127,12 +163,146 @@ CREATE INDEX outbox_messages_finished ON outbox_messages (state, finished_at, se
 CREATE INDEX inbox_stored_lapsed ON inbox_stored (seq) WHERE expired_leases IS NOT NULL;
 CREATE INDEX outbox_messages_outage ON outbox_messages (seq) WHERE outage_error IS NOT NULL;
 
--- inbox_messages_handled has replaced this index.
-DROP INDEX inbox_messages_age;
-
 -- The table has no primary key, so the update would fail in a database with a publication FOR ALL TABLES.
 ALTER TABLE inbox_schema REPLICA IDENTITY FULL;
 UPDATE inbox_schema SET version = 2;
 
 -- +goose Down
-SELECT 1;
+
+-- +goose StatementBegin
+DO $$ BEGIN
+    PERFORM set_config(name, '0', true) FROM pg_catalog.pg_settings WHERE name IN ('statement_timeout', 'transaction_timeout');
+    SET LOCAL lock_timeout = '2s';
+    SET LOCAL row_security = off;
+
+    LOCK TABLE inbox_schema, inbox_schema_routers, inbox_schema_pauses, inbox_messages, inbox_stored, outbox_messages;
+END $$;
+-- +goose StatementEnd
+
+CREATE TABLE inbox_stored_marks (
+    seq         bigint PRIMARY KEY,
+    canceled_at timestamptz,
+    erased_at   timestamptz
+);
+
+CREATE TABLE inbox_stored_expiries (
+    seq              bigint      PRIMARY KEY,
+    leases           integer     NOT NULL,
+    first_expired_at timestamptz NOT NULL,
+    last_expired_at  timestamptz NOT NULL
+);
+
+CREATE TABLE outbox_messages_marks (
+    seq         bigint PRIMARY KEY,
+    canceled_at timestamptz,
+    erased_at   timestamptz
+);
+
+CREATE TABLE outbox_messages_unclassified (
+    seq      bigint  PRIMARY KEY,
+    failures integer NOT NULL
+);
+
+CREATE TABLE outbox_messages_errors (
+    seq             bigint      PRIMARY KEY,
+    attempt         integer     NOT NULL,
+    last_error      text        NOT NULL,
+    first_failed_at timestamptz NOT NULL,
+    last_failed_at  timestamptz NOT NULL
+);
+
+CREATE TABLE inbox_schema_pause_ends (
+    box       text        COLLATE "C" NOT NULL,
+    name      text        COLLATE "C" NOT NULL,
+    paused_at timestamptz NOT NULL,
+    ends_at   timestamptz NOT NULL,
+    PRIMARY KEY (box, name)
+);
+
+CREATE TABLE inbox_schema_reports (
+    id         text    NOT NULL,
+    forwards   boolean NOT NULL,
+    standalone boolean NOT NULL,
+    timeouts   text    NOT NULL,
+    PRIMARY KEY (id)
+);
+
+-- Version 1 ignores a mark that is older than its row, and an error of a later attempt than its row's.
+INSERT INTO inbox_stored_marks (seq, canceled_at, erased_at)
+SELECT seq, CASE WHEN state = 'canceled' THEN finished_at END, erased_at
+FROM inbox_stored WHERE state = 'canceled' OR erased_at IS NOT NULL OR stripped;
+
+INSERT INTO inbox_stored_expiries (seq, leases, first_expired_at, last_expired_at)
+SELECT seq, expired_leases, first_expired_at, last_expired_at FROM inbox_stored WHERE expired_leases IS NOT NULL;
+
+INSERT INTO outbox_messages_marks (seq, canceled_at, erased_at)
+SELECT seq, CASE WHEN state = 'canceled' THEN finished_at END,
+       CASE WHEN erased_at < finished_at AND (attempt > 0 OR erased_at < due_at) THEN finished_at ELSE erased_at END
+FROM outbox_messages WHERE state = 'canceled' OR erased_at IS NOT NULL;
+
+INSERT INTO outbox_messages_unclassified (seq, failures) SELECT seq, unclassified FROM outbox_messages WHERE unclassified > 0;
+
+INSERT INTO outbox_messages_errors (seq, attempt, last_error, first_failed_at, last_failed_at)
+SELECT seq, CASE WHEN state = 'leased' THEN attempt - 1 ELSE attempt END, outage_error, outage_since, outage_seen_at
+FROM outbox_messages WHERE outage_error IS NOT NULL;
+
+INSERT INTO inbox_schema_pause_ends (box, name, paused_at, ends_at)
+SELECT box, name, paused_at, ends_at FROM inbox_schema_pauses WHERE ends_at IS NOT NULL;
+
+INSERT INTO inbox_schema_reports (id, forwards, standalone, timeouts) SELECT id, forwards, standalone, timeouts FROM inbox_schema_routers;
+
+-- +goose StatementBegin
+DO $$ DECLARE own regclass;
+BEGIN
+    FOR own IN
+        SELECT i.indexrelid FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS c ON c.oid = i.indexrelid
+        WHERE i.indrelid IN ('inbox_stored'::regclass, 'outbox_messages'::regclass)
+          AND c.relname IN (SELECT replace(name, '"', '') FROM unnest(ARRAY[
+              'inbox_stored_finished', 'outbox_messages_finished']) AS name)
+    LOOP
+        EXECUTE 'DROP INDEX ' || own;
+    END LOOP;
+END $$;
+-- +goose StatementEnd
+
+UPDATE inbox_stored SET state = 'processed', finished_at = CASE WHEN stripped THEN 'epoch' ELSE finished_at END
+WHERE state = 'canceled' OR stripped;
+
+UPDATE outbox_messages SET state = 'forwarded' WHERE state = 'canceled';
+
+ALTER TABLE inbox_stored RENAME lease_token TO receipt;
+ALTER TABLE inbox_stored
+    DROP CONSTRAINT inbox_stored_state_check,
+    DROP erased_at, DROP stripped, DROP expired_leases, DROP first_expired_at, DROP last_expired_at,
+    ADD CONSTRAINT inbox_stored_state_check CHECK (state IN ('accepted', 'leased', 'processed', 'dead')),
+    ADD CONSTRAINT inbox_stored_lease_check CHECK (
+        (state = 'leased') = (receipt IS NOT NULL)
+        AND (state = 'leased') = (lease_until IS NOT NULL)
+        AND (state = 'leased') = (lease_owner IS NOT NULL)),
+    ADD CONSTRAINT inbox_stored_finished_check CHECK ((state IN ('processed', 'dead')) = (finished_at IS NOT NULL)),
+    ADD CONSTRAINT inbox_stored_dead_check CHECK (state <> 'dead' OR last_error IS NOT NULL);
+
+ALTER TABLE outbox_messages RENAME lease_token TO receipt;
+ALTER TABLE outbox_messages
+    DROP CONSTRAINT outbox_messages_state_check,
+    DROP erased_at, DROP unclassified, DROP outage_error, DROP outage_since, DROP outage_seen_at,
+    ADD CONSTRAINT outbox_messages_state_check CHECK (state IN ('pending', 'leased', 'forwarded', 'dead')),
+    ADD CONSTRAINT outbox_messages_lease_check CHECK (
+        (state = 'leased') = (receipt IS NOT NULL)
+        AND (state = 'leased') = (lease_until IS NOT NULL)
+        AND (state = 'leased') = (lease_owner IS NOT NULL)),
+    ADD CONSTRAINT outbox_messages_finished_check CHECK ((state IN ('forwarded', 'dead')) = (finished_at IS NOT NULL)),
+    ADD CONSTRAINT outbox_messages_dead_check CHECK (state <> 'dead' OR last_error IS NOT NULL);
+
+ALTER TABLE inbox_schema_pauses DROP ends_at;
+ALTER TABLE inbox_schema_routers DROP forwards, DROP standalone, DROP timeouts;
+
+DROP FUNCTION inbox_stored_valid, outbox_messages_valid;
+
+CREATE INDEX inbox_stored_finished ON inbox_stored (state, finished_at, seq) WHERE state IN ('processed', 'dead');
+CREATE INDEX outbox_messages_finished ON outbox_messages (state, finished_at, seq) WHERE state IN ('forwarded', 'dead');
+CREATE INDEX IF NOT EXISTS inbox_messages_age ON inbox_messages USING brin (recorded_at) WITH (autosummarize = on);
+
+-- A dump or another tool may have lost the table's replica identity.
+ALTER TABLE inbox_schema REPLICA IDENTITY FULL;
+UPDATE inbox_schema SET version = 1;
