@@ -2,13 +2,14 @@ package outboxstore
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
 // Run publishes messages until ctx is canceled. If the database or the broker is unavailable, Run
@@ -23,8 +24,9 @@ import (
 // goroutine. The row that caused the panic stays leased until its lease expires, unless the panic
 // makes it dead.
 //
-// With the table inbox_schema_reports (migration 8), Run writes a heartbeat every 10 seconds, so that the console can
-// show whether the outbox has a forwarder.
+// Run first checks the schema version, the tables and the role's privileges, and returns an error that lists what is
+// missing. It then writes a heartbeat every 10 seconds, for the console and for migrations. If a migration changes the
+// schema version, Run shuts down and returns an error.
 //
 // Run can be called again after it has returned. A concurrent call returns [ErrRunning].
 func (f *Forwarder) Run(ctx context.Context) error {
@@ -44,19 +46,17 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	defer f.running.Store(false)
 	defer logline.Flush(f.cfg.Logger) // writes the pending summaries of repeated log lines
 
+	if standalone && f.isSQLOutbox { // a router checks its own database
+		stopHeartbeats, err := f.awaitStartup(ctx)
+		if err != nil {
+			return err
+		}
+		defer stopHeartbeats()
+	}
+
 	// Save the numbers of published and failed messages to the database, where the console reads them.
 	stopActivity := f.startSavingActivity()
 	defer stopActivity()
-
-	// Save the publish errors that do not count as rejections, so that operators can see them.
-	stopSavingErrors := f.errorSaver.start(ctx)
-	defer stopSavingErrors()
-
-	// The heartbeat lets the console show that the outbox has a forwarder.
-	if standalone && !f.servesInbox() {
-		stopHeartbeat := activity.StartStandalone(f.outbox.UnitOfWork(), f.cfg.Logger)
-		defer stopHeartbeat()
-	}
 
 	// The queue has room for all rows that the forwarder may lease, even if each is a separate entry.
 	r := &forwarderRun{
@@ -70,9 +70,11 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	defer leavePeers()
 
 	// A shutdown ends the work in stages, so each stage has a context. Claims stop first: when ctx is
-	// canceled, or when the publisher panics.
-	claimCtx, stopClaiming := context.WithCancel(ctx)
+	// canceled, when the publisher panics, or when the schema version changes.
+	claimCtx, stopWithCause := context.WithCancelCause(ctx)
+	stopClaiming := func() { stopWithCause(nil) }
 	defer stopClaiming()
+	f.topicPauses.stopRun.Store(&stopWithCause)
 
 	// Publish calls in progress get DrainTimeout to finish.
 	publishCtx, abortPublishing := context.WithCancel(context.WithoutCancel(ctx))
@@ -101,9 +103,6 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 		if table := storeapi.OutboxOf(f.outbox).Pauses; table != nil {
 			background.Go(func() { table.RemoveEnded(claimCtx, f.cfg.Logger) })
 		}
-	}
-	if standalone && f.isSQLOutbox { // a router checks its own database
-		background.Go(func() { f.warnOfRowSecurity(claimCtx) })
 	}
 
 	// watchCommits subscribes to the notifications of other processes' commits. It also sets r.standby, r.recheckTimer
@@ -134,6 +133,9 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 		panic(p)
 	}
 
+	if cause := context.Cause(claimCtx); errors.As(cause, new(schema.VersionError)) {
+		return errors.Join(cause, err)
+	}
 	return err
 }
 

@@ -3,7 +3,6 @@ package outboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -21,14 +20,12 @@ type Pause = inbox.Pause
 // end outlasts all others. Pause reports false, and changes nothing, if the name is already paused
 // for at least as long, or if p.Until has passed.
 //
-// Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
-// the database lacks migration 3, which adds inbox_schema_pauses, or the role lacks privileges on its tables.
-// p.Until also needs migration 10.
+// Pause writes in the transaction of ctx, if there is one.
 //
 // A publish call that has started finishes. A working forwarder reads the pauses about every 2
 // seconds, and publishes nothing while the database does not answer.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := validatePauseName(s.validatePauseSupport(), p.Name); err != nil {
+	if err := validatePauseName(s.validateOutbox(), p.Name); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.pauses.Pause(ctx, p)
@@ -47,28 +44,11 @@ func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err err
 
 // Pauses returns the paused topics, sorted by name. It omits pauses that have ended. See [Store.Pause].
 func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	if err := s.validatePauseSupport(); err != nil {
+	if err := s.validateOutbox(); err != nil {
 		return nil, err
 	}
 	list, err := s.operator.pauses.Pauses(ctx)
 	return list, wrap("read pauses", err)
-}
-
-// validatePauseSupport is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics from a
-// claim. Forwarders could not obey a pause with such a dialect.
-//
-// Resume calls only validateOutbox, so that a stored pause can always be removed.
-func (s *Store) validatePauseSupport() error {
-	if err := s.validateOutbox(); err != nil {
-		return err
-	}
-
-	if !s.queue.sql.canFilter {
-		return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+
-			"but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect: %w", errors.ErrUnsupported)
-	}
-
-	return nil
 }
 
 // validatePauseName returns storeErr, the result of the caller's validation of the store, if that is not nil. Otherwise

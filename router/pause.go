@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -14,29 +15,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file connects the router to the pauses that an operator sets for consumers. Package pipeline has
 // the stages that obey them.
 
 // watchPauses keeps the cache of pauses fresh, so that messages need no query. It logs when a
-// consumer of this router is paused or resumed.
+// consumer of this router is paused or resumed. It fails if the tables get another version.
 func (r *Router) watchPauses(ctx context.Context) error {
-	if r.store.pauses == nil {
-		return nil
-	}
-
-	// If pauses were unavailable at startup, that warning has already been logged.
-	warned := r.store.pauses.Last().Unsupported != nil
 	logged := map[string]bool{} // the consumers whose current pause has been logged
 
 	for timeutil.Sleep(ctx, pauses.MaxAge) {
-		now := r.refreshPauses(ctx)
-		if now.Unsupported != nil && !warned {
-			warned = true
-			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": now.Unsupported.Error()})
+		// Other errors are ignored, because a delivery repeats the query if the snapshot is outdated, and then logs its
+		// failure.
+		err := r.refreshPauses(ctx)
+		if errors.As(err, new(schema.VersionError)) {
+			return err
+		}
+		if r.store.pauses == nil {
+			continue
 		}
 
+		now := r.store.pauses.Last()
 		for _, consumer := range now.Names {
 			if !logged[consumer] && r.hasRunningHandler(consumer) {
 				logged[consumer] = true
@@ -55,7 +57,7 @@ func (r *Router) watchPauses(ctx context.Context) error {
 	return nil
 }
 
-// removeEndedPauses deletes the rows of timed pauses after their end, which resumes the replicas of earlier releases.
+// removeEndedPauses deletes the rows of timed pauses after their end.
 // It runs beside watchPauses, because a deletion can wait for locks.
 func (r *Router) removeEndedPauses(ctx context.Context) error {
 	if r.store.sql != nil {
@@ -64,14 +66,19 @@ func (r *Router) removeEndedPauses(ctx context.Context) error {
 	return nil
 }
 
-// refreshPauses refreshes the cache of pauses, and returns its latest snapshot. It ignores errors,
-// because a delivery repeats the query if the snapshot is outdated, and then logs its failure.
-func (r *Router) refreshPauses(ctx context.Context) *pauses.Snapshot {
-	ctx, cancel := context.WithTimeout(ctx, startupQueryTimeout)
+// refreshPauses refreshes the cache of pauses, with a query that also checks the schema version. A router without an
+// inbox has no such cache, and may have no forwarder either, so it reads the outbox's pauses only for that check.
+func (r *Router) refreshPauses(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), startupQueryTimeout)
 	defer cancel()
 
-	now, _ := r.store.pauses.FreshSnapshot(ctx)
-	return now
+	switch {
+	case r.store.pauses != nil:
+		_, err = r.store.pauses.FreshSnapshot(ctx)
+	case r.cfg.Outbox != nil:
+		_, err = r.cfg.Outbox.Pauses(ctx)
+	}
+	return err
 }
 
 // expirePausesAfterRename must be called after a consumer's rename is recorded, which also copies a pause from the

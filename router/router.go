@@ -169,7 +169,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 }
 
 // Run checks the handlers' settings and the database, and then handles messages until ctx is
-// canceled, [Router.Close] is called or every subscription has ended.
+// canceled, [Router.Close] is called or every subscription has ended. It also stops, and
+// returns an error, if a migration changes the schema version.
 //
 // Run then shuts down gracefully, in this order: it waits for running handlers, drains the
 // forwarders, stops the background workers and closes the subscribers.
@@ -195,10 +196,16 @@ func (r *Router) Run(ctx context.Context) error {
 	defer cancel()
 	r.runCanceled = ctx.Done()
 
+	stopHeartbeats, err := r.announce(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopHeartbeats()
+
 	// The workers ignore the cancellation of ctx, and run until background.stop is called below. The forwarders can
 	// therefore still publish the messages of handlers that finish during the shutdown.
 	background := r.startWorkers(ctx)
-	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses, r.removeEndedPauses)
+	background.start(context.WithoutCancel(ctx), "database", r.watchPauses, r.removeEndedPauses)
 
 	runErr := r.runEmbedded(ctx)
 
@@ -212,7 +219,7 @@ func (r *Router) Run(ctx context.Context) error {
 	// can be both a subscriber and a forwarder's publisher.
 	workersErr := background.stop()
 	releaseErr := r.closeSubscribersAndPublishers()
-	err := errors.Join(runErr, workersErr, releaseErr)
+	err = errors.Join(runErr, workersErr, releaseErr)
 
 	r.mu.Lock() // RunHandlers can run concurrently
 	err = errors.Join(err, errors.Join(r.failures...))

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
 
@@ -13,9 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // keyIndexCheck is the name of the dialect's check for the unique index on idempotency keys.
@@ -49,12 +45,6 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 		logDriverUnsafe.Log(r.logger, nil)
 	}
 
-	// Services do not wait for an index on a large table, so an index can be missing although the schema check has
-	// passed.
-	if sqlrun.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
-		logIndexesMissing.Log(r.logger, nil)
-	}
-
 	return unsupported
 }
 
@@ -84,46 +74,4 @@ func databaseWarning(check string) logline.Warning {
 
 func databaseFields(w health.Warning) watermill.LogFields {
 	return watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy}
-}
-
-// checkControlTables tests the privileges on the optional tables that the configured features need; see
-// [optional.Tables]. It logs one warning that lists the unusable tables. If a check itself fails, it skips the
-// remaining tables, and failIfUnchecked decides whether to return the error.
-func (r *Router) checkControlTables(ctx context.Context) error {
-	hasInbox := r.store.sql != nil
-	hasOutbox := queueapi.SQLStore(r.cfg.Outbox) != nil
-	if !hasInbox && !hasOutbox {
-		return nil
-	}
-	hasRecurring := hasOutbox && len(r.cfg.Recurring) > 0
-
-	ctx, cancel := r.startupQueryContext(ctx) // earlier checks must not use up its time
-	defer cancel()
-
-	var unusable []string
-	var cause error    // why those tables are unusable
-	var checkErr error // why the remaining tables were not checked
-	for _, table := range optional.Tables(hasInbox, hasOutbox, hasRecurring) {
-		err := table.Check(ctx, r.cfg.UnitOfWork)
-
-		// ErrUnsupported is a result: the service cannot use this table. Any other error leaves the question open.
-		if errors.Is(err, errors.ErrUnsupported) {
-			unusable = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name))
-			cause = errors.Join(cause, err)
-			continue
-		}
-		if err != nil {
-			checkErr = err
-			break
-		}
-	}
-
-	if cause != nil {
-		logControlTables.Log(r.logger, watermill.LogFields{
-			"tables": strings.Join(unusable, ", "),
-			"cause":  strings.ReplaceAll(cause.Error(), "\n", "; "),
-		})
-	}
-
-	return r.failIfUnchecked(r.logger, logControlTables, checkErr)
 }

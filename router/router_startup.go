@@ -30,7 +30,7 @@ const startupQueryTimeout = 30 * time.Second
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
 //
-// It also logs warnings about the database, loads the cache of pauses, and stores the inbox's backlog in
+// It also logs warnings about the database, and stores the inbox's backlog in
 // r.formerBacklog for finishStartup.
 func (r *Router) checkSetup(parent context.Context) error {
 	ctx, cancel := r.startupQueryContext(parent)
@@ -62,17 +62,7 @@ func (r *Router) checkSetup(parent context.Context) error {
 	// These checks also run for invalid handlers, so that one error lists every problem.
 	unsupported := r.warnOfDatabase(ctx)
 
-	if r.store.pauses != nil {
-		// Fill the cache of pauses before any handler subscribes, so that a paused consumer does not
-		// begin to consume. Unsupported is set if pauses are unavailable, which is only logged.
-		if err := r.refreshPauses(ctx).Unsupported; err != nil {
-			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
-		}
-	}
-
-	backlogErr := r.loadFormerBacklog(ctx)
-	tablesErr := r.checkControlTables(parent) // with a timeout of its own
-	if err := errors.Join(backlogErr, tablesErr); err != nil {
+	if err := r.loadFormerBacklog(ctx); err != nil {
 		errs = append(errs, engine.Wrap(unsupported, err)) // an unsupported engine may be the cause
 	}
 	if err := pipeline.JoinDistinct(errs...); err != nil {
@@ -86,6 +76,29 @@ func (r *Router) checkSetup(parent context.Context) error {
 	}
 
 	return nil
+}
+
+// announce starts the router's heartbeats, and fills the cache of pauses, so that a paused consumer does not begin to
+// consume. The read of the pauses checks the schema version again. It comes second, so that it detects a migration
+// that has finished before the first heartbeat could stop it.
+func (r *Router) announce(ctx context.Context) (stopHeartbeats func(), err error) {
+	ctx, cancel := r.startupQueryContext(ctx)
+	defer cancel()
+
+	stopHeartbeats = func() {}
+	if r.cfg.Inbox != nil || r.cfg.Outbox != nil {
+		stopHeartbeats, err = r.newReporter().Start(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("router: %w", err)
+		}
+	}
+
+	if err := r.refreshPauses(ctx); err != nil {
+		stopHeartbeats()
+		return nil, fmt.Errorf("router: %w", err)
+	}
+
+	return stopHeartbeats, nil
 }
 
 // finishStartup runs once all handlers have subscribed. It ends the collection of warnings, and fails the startup if

@@ -57,7 +57,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	w.start(ctx, "backlog", r.afterStartup(r.watchBacklog))
 	w.start(ctx, "pool", r.watchPool)
 
-	w.stops = append(w.stops, r.startRecordingActivity())
+	w.stops = append(w.stops, activity.StartRecording(r.cfg.UnitOfWork, r.logger))
 	if r.cfg.Outbox != nil {
 		w.stops = append(w.stops, r.cfg.Outbox.Observe(r.cfg.MeterProvider))
 	}
@@ -236,10 +236,10 @@ func (r *Router) purgesInbox() bool {
 	return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0
 }
 
-// startRecordingActivity records the counts and heartbeats that the console shows, until stop is called.
-func (r *Router) startRecordingActivity() (stop func()) {
+// newReporter returns the writer of the router's heartbeats.
+func (r *Router) newReporter() activity.Reporter {
 	var consumers []string
-	reporter := activity.Reporter{
+	return activity.Reporter{
 		Work:     r.cfg.UnitOfWork,
 		Logger:   r.logger,
 		Name:     strings.Trim(r.cfg.Service+"/"+r.cfg.Name, "/"),
@@ -247,7 +247,7 @@ func (r *Router) startRecordingActivity() (stop func()) {
 		Forwards: len(r.forwarders) > 0,
 		Started: func(ctx context.Context) bool {
 			r.awaitStartup(ctx)
-			return !r.isClosing()
+			return ctx.Err() == nil && !r.isClosing()
 		},
 		Consumers: func() []string {
 			// At shutdown, a subscription can end while its handler still runs. Keep reporting the last list from
@@ -260,14 +260,6 @@ func (r *Router) startRecordingActivity() (stop func()) {
 		},
 		OnPossibleRename: r.warnOfPossibleRename,
 		FormerNames:      r.formerConsumerNames,
-	}
-
-	stopHeartbeats := reporter.Start()
-	stopCounts := activity.StartRecording(r.cfg.UnitOfWork, r.logger)
-
-	return func() {
-		stopHeartbeats()
-		stopCounts()
 	}
 }
 

@@ -8,13 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// StartStandalone writes the heartbeats of a forwarder without a router, until stop is called. The console uses
-// them to show whether any process publishes the outbox.
-//
-// Only the [Report] that accompanies a heartbeat says that it comes from such a forwarder, and migration 8 adds the
-// table of reports. Without that migration nothing is written, because readers would take the heartbeat for a
-// router's.
-func StartStandalone(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
+// StartStandalone writes the heartbeats of a forwarder without a router, until stop is called. See [Reporter.Start].
+func StartStandalone(ctx context.Context, work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func(), err error) {
 	// A standalone forwarder has no startup to wait for, and runs no consumers.
 	reporter := Reporter{
 		Work:       work,
@@ -25,5 +20,5 @@ func StartStandalone(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop
 		Forwards:   true,
 		standalone: true,
 	}
-	return reporter.Start()
+	return reporter.Start(ctx)
 }

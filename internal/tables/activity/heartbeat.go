@@ -3,7 +3,7 @@ package activity
 import (
 	"context"
 	"crypto/rand"
-	"errors"
+	"fmt"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -15,18 +15,18 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A heartbeat is a row that a process renews every writeInterval (10 seconds), with the names of its running consumers.
 // The console and the stats command read these rows to tell whether a consumer or the outbox has a live process.
+// A migration reads them to wait until no process uses the tables.
 //
-// A [Report] adds to a heartbeat whether the process runs a forwarder, and which consumers keep timing out. It is in a
-// separate table, and is written only when it may differ from the stored one. Neither affects the delivery of messages.
+// A process writes its row before it handles anything. That first write lists no work, so that the consumers and the
+// forwarder of a process in a crash loop do not look alive.
 
 const (
-	// firstHeartbeatDelay delays the first write, so that a process in a crash loop does not look alive.
+	// firstHeartbeatDelay is the time from the end of the startup to the first write that lists the process's work.
 	firstHeartbeatDelay = 5 * time.Second
 	// pruneEvery is the number of heartbeats from one deletion of obsolete rows to the next.
 	pruneEvery = 30
@@ -34,9 +34,7 @@ const (
 	purgeLagPeriod = 5 * time.Minute
 )
 
-// A Reporter writes the heartbeats of one router. They omit handlers without an inbox. Without
-// inbox_schema_routers (migration 6) or privileges on it, the router still runs, and heartbeats
-// start once the table is available. The same applies to inbox_schema_reports (migration 8) and the reports.
+// A Reporter writes the heartbeats of one router. They omit handlers without an inbox.
 type Reporter struct {
 	Work   *uow.UnitOfWork
 	Logger watermill.LoggerAdapter
@@ -59,52 +57,65 @@ type Reporter struct {
 	standalone bool // the heartbeats are those of a forwarder without a router
 }
 
-// Start writes heartbeats in the background until stop is called. stop waits at most stopGrace for a running write. It
-// leaves the last heartbeat to expire instead of deleting it, so that a quick restart does not look like an outage.
-func (r Reporter) Start() (stop func()) {
-	if sqlrun.New(r.Work, heartbeatFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
-		return func() {}
+// Start writes the first heartbeat, and then renews it in the background until stop is called. ctx applies only to the
+// first write. Start does nothing for stores in memory.
+//
+// stop waits only briefly for the database. It leaves a heartbeat that lists work to expire, so that a quick restart does
+// not look like an outage, and deletes any other.
+func (r Reporter) Start(ctx context.Context) (stop func(), err error) {
+	w := &heartbeatWriter{
+		reporter:  r,
+		table:     NewHeartbeatTable(r.Work),
+		heartbeat: Heartbeat{ID: rand.Text(), Name: r.Name, Version: libraryVersion(), Report: &Report{Standalone: r.standalone}},
+	}
+	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
+
+	if w.table.db.Empty() {
+		return func() {}, nil
 	}
 
-	ctx, cancel := context.WithCancel(context.Background())
+	const prune = false
+	if err := w.table.Write(uow.Detach(ctx), w.heartbeat, prune); err != nil {
+		return nil, fmt.Errorf("write the first heartbeat: %w", err)
+	}
+
+	background, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	var lag atomic.Int64 // the latest purge lag, as a time.Duration
-
-	running.Go(func() { r.writeHeartbeats(ctx, &lag) })
-
+	running.Go(func() { w.run(background) })
 	if r.PurgeLag != nil {
-		running.Go(func() { r.measurePurgeLag(ctx, &lag) })
+		running.Go(func() { r.measurePurgeLag(background, &w.purgeLag) })
 	}
 
 	return func() {
 		cancel()
 		succeedsWithin(stopGrace, func() error {
 			running.Wait()
-			return nil
+			return w.deleteIfUnused()
 		})
-	}
+	}, nil
 }
 
-// writeHeartbeats writes a heartbeat in every writeInterval, from the end of a successful startup until ctx is
-// canceled.
-func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
-	if !r.Started(ctx) {
+// heartbeatWriter holds what one [Reporter] remembers from one write to the next.
+type heartbeatWriter struct {
+	reporter  Reporter
+	table     *HeartbeatTable
+	purgeLag  atomic.Int64 // the latest measurement, as a time.Duration
+	heartbeat Heartbeat
+	listsWork bool // the heartbeat has the process's consumers and forwarder
+	hasWarned bool
+}
+
+// run renews the heartbeat until ctx is canceled.
+func (w *heartbeatWriter) run(ctx context.Context) {
+	if !w.renewDuringStartup(ctx) {
 		return
 	}
 
-	w := heartbeatWriter{
-		reporter:  r,
-		table:     NewHeartbeatTable(r.Work),
-		heartbeat: Heartbeat{Name: r.Name, Version: libraryVersion()},
-	}
-	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
-
-	renames := renameWatch{reporter: r, table: w.table, startedAt: time.Now()}
+	renames := renameWatch{reporter: w.reporter, table: w.table, startedAt: time.Now()}
 
 	delay := firstHeartbeatDelay
 	for n := 0; timeutil.Sleep(ctx, delay); n++ {
-		w.chooseRow()
-		w.heartbeat.PurgeLag = time.Duration(lag.Load())
+		w.describeWork()
 
 		if n == 0 {
 			renames.begin(ctx, w.heartbeat)
@@ -117,86 +128,61 @@ func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
 	}
 }
 
-// heartbeatWriter holds what one [Reporter] remembers from one write to the next.
-type heartbeatWriter struct {
-	reporter      Reporter
-	table         *HeartbeatTable
-	heartbeat     Heartbeat // without a report; an empty ID makes chooseRow start a new row
-	savedReport   *Report   // the stored report of heartbeat.ID; nil if the next write must include the report
-	lastSuccessAt time.Time // when the last successful write began
-	hasWarned     bool
+// renewDuringStartup keeps the first heartbeat live until the startup has ended, and reports whether that has succeeded.
+// A handler can already run while another is still subscribing.
+func (w *heartbeatWriter) renewDuringStartup(ctx context.Context) bool {
+	started := make(chan bool, 1)
+	go func() { started <- w.reporter.Started(ctx) }()
+
+	const prune = false
+	delay := writeInterval
+	for {
+		select {
+		case succeeded := <-started:
+			return succeeded
+		case <-time.After(delay):
+			delay = w.write(ctx, prune)
+		}
+	}
 }
 
-// chooseRow gives the heartbeat a new ID, and thereby a new row, if it has none or the running consumers have changed.
-// The old row keeps the old list of consumers, and so shows when a stopped handler was last seen.
-func (w *heartbeatWriter) chooseRow() {
+// describeWork updates the heartbeat for the next write. If the running consumers have changed, the heartbeat gets a
+// new ID, and thereby a new row. The old row then shows when a stopped handler was last seen.
+func (w *heartbeatWriter) describeWork() {
 	consumers := w.reporter.Consumers()
-	if w.heartbeat.ID == "" || !slices.Equal(consumers, w.heartbeat.Consumers) {
+	if w.listsWork && !slices.Equal(consumers, w.heartbeat.Consumers) {
 		w.heartbeat.ID = rand.Text()
-		w.heartbeat.Consumers = consumers
-		w.savedReport = nil
-	}
-}
-
-// write stores the heartbeat, with its report unless that is already stored. With prune, it also deletes obsolete
-// heartbeats. It returns the delay before the next write.
-func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Duration) {
-	// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
-	// heartbeat together with its report, so this write includes the report even if it is unchanged.
-	if time.Since(w.lastSuccessAt) > HeartbeatExpiry-writeInterval {
-		w.savedReport = nil
 	}
 
-	// The write gets a copy, because it can still be running after callOrAbandon has returned.
-	heartbeat := w.heartbeat
-	began := time.Now()
-	progress := new(writeProgress)
-
-	report := &Report{
+	w.listsWork = true
+	w.heartbeat.Consumers = consumers
+	w.heartbeat.PurgeLag = time.Duration(w.purgeLag.Load())
+	w.heartbeat.Report = &Report{
 		Forwards:   w.reporter.Forwards,
 		Standalone: w.reporter.standalone,
 		Timeouts:   consumersTimingOut(w.reporter.Work),
 	}
-	if !report.equal(w.savedReport) {
-		heartbeat.Report = report
-	}
-
-	err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
-		return w.table.write(ctx, heartbeat, prune, progress)
-	})
-	if err != nil {
-		return w.handleFailure(ctx, err, began, progress)
-	}
-
-	w.lastSuccessAt = began
-
-	// The heartbeat can succeed without its report, for example if inbox_schema_reports (migration 8) is missing.
-	// savedReport then stays unchanged, so the next write includes the report again.
-	if progress.reportWritten.Load() {
-		w.savedReport = heartbeat.Report
-	}
-
-	return writeInterval
 }
 
-// handleFailure prepares the retry of a write that has failed with err, and returns the delay before that retry. It
-// logs the first failure that is neither a shutdown nor a missing table.
-func (w *heartbeatWriter) handleFailure(
-	ctx context.Context, err error, began time.Time, progress *writeProgress,
-) (delay time.Duration) {
-	// ErrUnsupported means that an optional table is unavailable, for example before its migration.
-	if ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+// write stores the heartbeat. With prune, it also deletes obsolete heartbeats. It returns the delay before the next
+// write, and logs the first failure.
+func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Duration) {
+	// The write can still be running after callOrAbandon has returned, so it gets a copy and an atomic flag.
+	heartbeat := w.heartbeat
+	var mayHoldLock atomic.Bool
+	began := time.Now()
+
+	err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
+		return w.table.write(ctx, heartbeat, prune, func() { mayHoldLock.Store(true) })
+	})
+	if err == nil || ctx.Err() != nil {
 		return writeInterval
 	}
 
-	// The next write starts one writeInterval after this one began. A write that timed out is thus retried
-	// immediately, because busy handlers may free a connection only briefly.
-	delay = max(0, writeInterval-time.Since(began))
-
 	// The failed write may have locked the row, and if its connection is half-open, the server keeps that
-	// lock. The next write would wait for it, so clearing the ID makes that write insert a new row.
-	if progress.mayHoldLock.Load() {
-		w.heartbeat.ID = ""
+	// lock. The next write would wait for it, so it inserts a new row instead.
+	if mayHoldLock.Load() {
+		w.heartbeat.ID = rand.Text()
 	}
 
 	if !w.hasWarned {
@@ -204,7 +190,23 @@ func (w *heartbeatWriter) handleFailure(
 		logHeartbeatFailed.Log(w.reporter.Logger, watermill.LogFields{"err": err.Error()})
 	}
 
-	return delay
+	// The next write starts one writeInterval after this one began. A write that timed out is thus retried
+	// immediately, because busy handlers may free a connection only briefly.
+	return max(0, writeInterval-time.Since(began))
+}
+
+// deleteIfUnused deletes the heartbeat if it has never listed any work. It would tell an operator nothing, and only
+// delay a migration.
+func (w *heartbeatWriter) deleteIfUnused() error {
+	if w.listsWork {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), stopGrace)
+	defer cancel()
+
+	_, err := w.table.db.ExecInNewTx(ctx, "delete", w.heartbeat.ID)
+	return err
 }
 
 // measurePurgeLag periodically stores the purge lag in lag, until ctx is canceled. It runs in a separate

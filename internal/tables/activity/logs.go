@@ -13,7 +13,7 @@ var logNotRecorded = logline.Info{
 var logHeartbeatFailed = logline.Info{
 	Event:   "heartbeat_not_saved",
 	Message: "WARNING: router heartbeat could not be saved",
-	Detail:  "Messages are not affected, and the write is retried. This line is logged only once.",
+	Detail:  "The write is retried. Until it succeeds, a migration does not wait for this process. This line is logged only once.",
 	Remedy:  "Check the database and the connection pool if the console shows no live process.",
 }
 

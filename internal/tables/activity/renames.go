@@ -27,7 +27,7 @@ type PossibleRename struct {
 func (p PossibleRename) found() bool { return len(p.Disappeared) > 0 && len(p.Appeared) > 0 }
 
 // findPossibleRename compares own, the first heartbeat of a router, with the stored heartbeats, which are sorted newest
-// first and do not include own yet. formerNames maps a consumer to the former name whose inbox rows it still reads.
+// first and do not list its consumers yet. formerNames maps a consumer to the former name whose inbox rows it still reads.
 //
 // A consumer has appeared if no heartbeat lists it. A consumer has disappeared if own lacks it, and all predecessors
 // list it. If only some do, an earlier deployment has removed it, or it does not run in every replica.
@@ -104,8 +104,8 @@ func allList(heartbeats []Heartbeat, consumer string) bool {
 	return !slices.ContainsFunc(heartbeats, func(h Heartbeat) bool { return !h.lists(consumer) })
 }
 
-// renameWatch calls [Reporter.OnPossibleRename] at most once. It ignores failed reads, because the table is optional,
-// and the writes of the heartbeats log any other failure.
+// renameWatch calls [Reporter.OnPossibleRename] at most once. It ignores failed reads, because the writes of the
+// heartbeats log a failing database.
 type renameWatch struct {
 	reporter  Reporter
 	table     *HeartbeatTable

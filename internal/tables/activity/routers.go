@@ -4,12 +4,9 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -21,8 +18,6 @@ import (
 // exceeds the limits on expired heartbeats.
 
 const (
-	heartbeatFile = "heartbeat.sql"
-
 	// HeartbeatExpiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
 	HeartbeatExpiry = 2*writeInterval + writeInterval/2
 
@@ -43,7 +38,7 @@ type Heartbeat struct {
 	Version        string // of the library
 	Consumers      []string
 	PurgeLag       time.Duration
-	Report         *Report // nil for earlier releases, and without migration 8
+	Report         *Report // Write takes nil for an empty report
 
 	// SeenAt is the time of the last write, and Age is the time from then until the read. Both come from the database's
 	// clock, and Write ignores them.
@@ -54,33 +49,48 @@ type Heartbeat struct {
 // Live reports whether the heartbeat had not expired when it was read.
 func (h Heartbeat) Live() bool { return h.Age < HeartbeatExpiry }
 
-// HeartbeatTable stores the heartbeats of all routers.
-type HeartbeatTable struct {
-	// heartbeats runs the statements for heartbeats, and reports runs those for their reports. They are separate,
-	// because a database can have the first table without the second.
-	heartbeats, reports *optional.Feature
-	reportsMissingAt    atomic.Pointer[time.Time] // when the table of reports was last unavailable
+// A Report has the facts of a heartbeat that the console's summary needs.
+type Report struct {
+	Forwards   bool     // the process runs an outbox forwarder
+	Standalone bool     // the heartbeat is that of a forwarder without a router
+	Timeouts   []string // the consumers whose deliveries keep timing out before their handler, sorted
 }
+
+// Forwards reports whether the process runs an outbox forwarder.
+func (h Heartbeat) Forwards() bool { return h.Report != nil && h.Report.Forwards }
+
+// Standalone reports whether the heartbeat is that of a forwarder without a router.
+func (h Heartbeat) Standalone() bool { return h.Report != nil && h.Report.Standalone }
+
+// HeartbeatTable stores the heartbeats of all routers.
+type HeartbeatTable struct{ db *sqlrun.Runner }
 
 // NewHeartbeatTable returns the table in the database of work. It does not query the database.
 func NewHeartbeatTable(work *uow.UnitOfWork) *HeartbeatTable {
-	return &HeartbeatTable{heartbeats: optional.New(work, heartbeatFile), reports: optional.New(work, reportsFile)}
+	return &HeartbeatTable{db: sqlrun.New(work, "heartbeat.sql")}
 }
 
-// Read returns the heartbeats, newest first, without their reports.
+// Read returns the heartbeats, newest first.
 func (r *HeartbeatTable) Read(ctx context.Context) ([]Heartbeat, error) {
-	return optional.QuerySmallTable(ctx, r.heartbeats, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
+	return sqlrun.QuerySmallTable(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanWithReport)
 }
 
-func scanWithoutReport(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) }
+// ReadWithReports is Read.
+func (r *HeartbeatTable) ReadWithReports(ctx context.Context) ([]Heartbeat, error) {
+	return r.Read(ctx)
+}
 
-// scanHeartbeat reads the columns of a heartbeat, and any further columns into more.
-func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
-	var consumers string
+// LacksReports is false.
+func (r *HeartbeatTable) LacksReports() bool { return false }
+
+func scanWithReport(scan sqlrun.Scan) (h Heartbeat, err error) {
+	h.Report = new(Report)
+	var consumers, timeouts string
 	var lagMicros int64
 	var seen, now storage.Time
-	dest := []any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lagMicros, &seen, &now}
-	if err := scan(append(dest, more...)...); err != nil {
+	err = scan(&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lagMicros, &seen, &now,
+		&h.Report.Forwards, &h.Report.Standalone, &timeouts)
+	if err != nil {
 		return h, err
 	}
 
@@ -88,53 +98,35 @@ func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 	h.SeenAt = seen.UTC()
 	h.Age = max(0, now.UTC().Sub(seen.UTC()))
 
-	err = json.Unmarshal([]byte(consumers), &h.Consumers)
+	if err := json.Unmarshal([]byte(consumers), &h.Consumers); err != nil {
+		return h, err
+	}
+	err = json.Unmarshal([]byte(timeouts), &h.Report.Timeouts)
 	return h, err
 }
 
-// Write stores h, and its report if it has one. For a known ID, it updates only the time, the purge lag
-// and the timeouts. If prune is true, the same transaction deletes obsolete heartbeats.
+// Write stores or renews h. If prune is true, the same transaction deletes obsolete heartbeats.
 func (r *HeartbeatTable) Write(ctx context.Context, h Heartbeat, prune bool) error {
-	return r.write(ctx, h, prune, new(writeProgress))
+	return r.write(ctx, h, prune, func() {})
 }
 
-// writeProgress records how far a write has got. After a failure, the heartbeat loop reads mayHoldLock to decide
-// whether the row may still be locked. After a success, it reads reportWritten to decide whether the report must be
-// written again. The fields are atomic, because the loop can abandon a write that is still running.
-type writeProgress struct {
-	mayHoldLock   atomic.Bool // a statement that locks a row may have been sent
-	reportWritten atomic.Bool // the transaction includes the report
-}
-
-// write is like [HeartbeatTable.Write], and records in progress how far it has got.
+// write is like [HeartbeatTable.Write], and calls beforeLock before it sends a statement that locks a row.
 //
 // Its transaction uses Read Committed, whatever the database's default. Each statement of deleteObsolete therefore sees
 // the heartbeats that other routers have renewed since the transaction began.
-func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
-	// Only the report says that a heartbeat comes from a forwarder without a router. Without the report, readers
-	// would take it for a router's, so nothing is written.
-	if h.Standalone() && r.LacksReports() {
-		return errors.ErrUnsupported
+func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, beforeLock func()) error {
+	if h.Report == nil {
+		h.Report = new(Report)
 	}
 
-	consumers := sqlrun.JSON(append([]string{}, h.Consumers...)) // [] instead of null for a nil slice
-	return r.heartbeats.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		progress.mayHoldLock.Store(true)
+	// A nil slice must be stored as [], not as null.
+	consumers := sqlrun.JSON(append([]string{}, h.Consumers...))
+	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...))
 
-		if h.Report != nil {
-			err := r.writeReport(ctx, h)
-			progress.reportWritten.Store(err == nil)
-
-			// A router writes its heartbeat even if the report has failed, and its next write repeats the report. The
-			// error ends this write in two cases: a standalone forwarder must not have a heartbeat without a report
-			// (see above), or the failure has made the whole transaction unusable.
-			if err != nil && (h.Standalone() || errors.Is(err, uow.ErrRollbackOnly)) {
-				return err
-			}
-		}
-
-		// "write" inserts the heartbeat's row, or renews the row that has its ID.
-		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds())
+	return r.db.Do(ctx, func(ctx context.Context) error {
+		beforeLock()
+		_, err := r.db.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds(),
+			h.Report.Forwards, h.Report.Standalone, timeouts)
 		if err != nil {
 			return err
 		}
@@ -142,25 +134,13 @@ func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, pro
 			return nil
 		}
 
-		return r.deleteObsolete(ctx, tx)
+		return r.deleteObsolete(ctx)
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-// deleteObsolete deletes up to pruneChunk obsolete heartbeats, and the reports that no longer have one.
-func (r *HeartbeatTable) deleteObsolete(ctx context.Context, tx optional.Tx) error {
-	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
-	if err != nil {
-		return err
-	}
-
-	anyExpired := slices.ContainsFunc(all, func(h Heartbeat) bool { return !h.Live() })
-	if !anyExpired {
-		return nil
-	}
-
-	// Whether an expired heartbeat is obsolete also depends on the reports, so the heartbeats are read again with
-	// them. The first read omits them, because they are not needed while every heartbeat is live.
-	all, err = r.ReadWithReports(ctx)
+// deleteObsolete deletes up to pruneChunk obsolete heartbeats, in the transaction of ctx.
+func (r *HeartbeatTable) deleteObsolete(ctx context.Context) error {
+	all, err := sqlrun.All(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanWithReport)
 	if err != nil {
 		return err
 	}
@@ -169,7 +149,7 @@ func (r *HeartbeatTable) deleteObsolete(ctx context.Context, tx optional.Tx) err
 	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
 		// "lock_expired" locks the heartbeat's row, and finds none if the heartbeat has been renewed or another
 		// transaction locks it. The column that it returns is not needed.
-		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, HeartbeatExpiry.Microseconds()}, new(string))
+		locked, err := r.db.Row(ctx, "lock_expired", []any{h.ID, HeartbeatExpiry.Microseconds()}, new(string))
 		if err != nil {
 			return err
 		}
@@ -177,12 +157,12 @@ func (r *HeartbeatTable) deleteObsolete(ctx context.Context, tx optional.Tx) err
 			continue
 		}
 
-		if _, err := tx.Exec(ctx, "delete", h.ID); err != nil {
+		if _, err := r.db.Exec(ctx, "delete", h.ID); err != nil {
 			return err
 		}
 	}
 
-	return r.deleteOrphanedReports(ctx)
+	return nil
 }
 
 // SplitObsolete separates the heartbeats that still inform an operator from those that can be deleted. all must be
@@ -192,7 +172,7 @@ func (r *HeartbeatTable) deleteObsolete(ctx context.Context, tx optional.Tx) err
 // have replaced it, as after a restart. It is also obsolete if it is older than expiredRetention, or if maxExpired
 // newer ones are retained.
 func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
-	newer := newerHeartbeats{names: map[string]bool{}, consumers: map[string]bool{}, lacksReport: map[string]bool{}}
+	newer := newerHeartbeats{names: map[string]bool{}, consumers: map[string]bool{}}
 	retainedExpired := 0
 
 	for _, h := range all {
@@ -218,14 +198,12 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 type newerHeartbeats struct {
 	names        map[string]bool
 	consumers    map[string]bool
-	lacksReport  map[string]bool // by name: whether some heartbeat with that name has no report
 	hasForwarder bool
 }
 
 func (n *newerHeartbeats) add(h Heartbeat) {
 	n.names[h.Name] = true
 	n.hasForwarder = n.hasForwarder || h.Forwards()
-	n.lacksReport[h.Name] = n.lacksReport[h.Name] || h.Report == nil
 
 	for _, name := range h.Consumers {
 		n.consumers[name] = true
@@ -235,8 +213,7 @@ func (n *newerHeartbeats) add(h Heartbeat) {
 // haveReplaced reports whether the newer heartbeats have taken over the work of h:
 //
 //   - A router is replaced if a newer heartbeat has its name, and newer heartbeats have all its consumers.
-//   - A router that ran a forwarder also needs a newer forwarder. A newer heartbeat with its name and no report
-//     counts as one, because that heartbeat cannot say whether it forwards.
+//   - A router that ran a forwarder also needs a newer forwarder.
 //   - A forwarder without a router needs only the newer forwarder.
 func (n *newerHeartbeats) haveReplaced(h Heartbeat) bool {
 	hasUnreplacedConsumer := slices.ContainsFunc(h.Consumers, func(name string) bool { return !n.consumers[name] })
@@ -245,6 +222,5 @@ func (n *newerHeartbeats) haveReplaced(h Heartbeat) bool {
 		return routerIsReplaced
 	}
 
-	mayHaveNewerForwarder := n.hasForwarder || n.lacksReport[h.Name]
-	return (routerIsReplaced || h.Standalone()) && mayHaveNewerForwarder
+	return (routerIsReplaced || h.Standalone()) && n.hasForwarder
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
 // An operator pauses a consumer or an outbox topic by adding its name to a table, possibly from another process.
@@ -44,9 +45,6 @@ type Cache struct {
 type Snapshot struct {
 	// Names lists the paused consumers or topics, in sorted order.
 	Names []string
-	// Unsupported is the reason why the store cannot read its pauses, such as a missing migration.
-	// If it is set, nothing is paused.
-	Unsupported error
 
 	readAt        time.Time            // when the query began
 	generation    uint64               // the process's counter of pauses and resumes at that time
@@ -129,12 +127,13 @@ func (c *Cache) queryAndStore(ctx context.Context) (*Snapshot, error) {
 	// may lack that change, and the counter then shows the snapshot as outdated.
 	next := &Snapshot{readAt: time.Now(), generation: generation.Load()}
 	list, err := c.source.Pauses(ctx)
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if errors.As(err, new(schema.VersionError)) {
+		// The last snapshot may still be young enough to let a handler start. This one never is.
+		c.last.Store(&Snapshot{Names: c.Last().Names})
+	}
+	if err != nil {
 		return c.Last(), err
 	}
-
-	// A store without the table has no pauses, which is a valid snapshot.
-	next.Unsupported = err
 
 	// A slow query has used up much of the snapshot's lifetime; see Snapshot.Usable.
 	if now := time.Now(); now.Sub(next.readAt) > MaxAge/2 {

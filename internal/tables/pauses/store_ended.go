@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A timed pause ends without a write, because every read compares its end with the database's clock. Its rows must
-// still be deleted, because an earlier release stays paused as long as they exist. This file deals with those rows.
+// A timed pause ends without a write, because every read compares its end with the database's clock. This file deletes
+// its row afterward, which reports the pause's length to [Table.OnEnd].
 
 // removalTimeout limits one removal. It is long, because [Table.OnEnd] may update many rows.
 const removalTimeout = time.Minute

@@ -1,0 +1,68 @@
+package schema
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// migrateRemedy is the remedy for tables that are missing or too old.
+const migrateRemedy = "run the migrations with `watermill-inbox migrate up` or migrate.Up, or apply the SQL from migrate.Print"
+
+// A VersionError reports that the tables have another version than [dialect.SchemaVersion].
+type VersionError struct{ Found int }
+
+func (e VersionError) Error() string { return e.cause() + "; " + e.remedy() }
+
+func (e VersionError) cause() string {
+	return fmt.Sprintf("the tables are at version %d, but this release requires version %d", e.Found, dialect.SchemaVersion)
+}
+
+func (e VersionError) remedy() string {
+	if e.Found > dialect.SchemaVersion {
+		return "upgrade the library, or revert the migration with `watermill-inbox migrate down` of the release that has applied it"
+	}
+	return "stop every process that uses the tables, and " + migrateRemedy
+}
+
+// RequireVersion returns an error unless version is the one that this release requires. version is nil if the version
+// table shows no row. That error is no [VersionError], because the tables may be right.
+func RequireVersion(work *uow.UnitOfWork, version *int) error {
+	if version == nil {
+		return fmt.Errorf("the tables have no version, because %s is empty or hidden; run `watermill-inbox check`", work.Dialect().Names().Version)
+	}
+	if *version != dialect.SchemaVersion {
+		return VersionError{Found: *version}
+	}
+	return nil
+}
+
+// ReadVersion returns the version of the tables, or nil if the version table shows no row.
+func ReadVersion(ctx context.Context, work *uow.UnitOfWork) (*int, error) {
+	rows, err := sqlrun.QuerySmallTable(ctx, sqlrun.New(work, "schema.sql"), "version", nil, sqlrun.Column[*int])
+	if err != nil {
+		return nil, err
+	}
+	if len(rows) == 0 {
+		return nil, errors.New("the statement version has returned no row")
+	}
+	return rows[0], nil
+}
+
+// BlameVersion returns a [VersionError] if the tables have another version, and otherwise err, the error of a
+// statement. A migration can remove a column that the statement needs, or leave the role without privileges.
+func BlameVersion(ctx context.Context, work *uow.UnitOfWork, err error) error {
+	if ctx.Err() != nil || dialect.Connection(err) {
+		return err
+	}
+
+	version, _ := ReadVersion(ctx, work) // err is the more informative error
+	if version == nil || *version == dialect.SchemaVersion {
+		return err
+	}
+	return VersionError{Found: *version}
+}
