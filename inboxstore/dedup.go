@@ -37,40 +37,23 @@ type sqlDedup struct {
 	formerNamesWithHooks sync.Map // consumer to former name, if dead hooks may have committed under that name
 }
 
-// dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
+// dedupStatements holds the statements that differ between the databases.
 type dedupStatements struct {
-	// Statement names. A name is [sqlrun.NoStatement] if the dialect lacks an optional statement, and running it then
-	// does nothing and returns no row.
-	//
-	// begin inserts an inbox row. find and findBatch read existing inbox rows by message ID or idempotency key.
-	// retryLeased returns a row if a delayed retry still has its lease. leaseLeft reads the time left on an inbox
-	// row's lease.
-	//
-	// The fence marks stored messages as processed, provided that their leases are still current. On SQLite it updates
-	// only inbox_stored, and fenceInboxRows then marks the same messages as processed in inbox_messages.
-	begin          statementVariants
-	find           statementVariants
-	findBatch      string
-	retryLeased    string
-	leaseLeft      string
-	fenceInboxRows string
+	begin statementVariants // inserts an inbox row
+	find  statementVariants // reads an inbox row by message ID or idempotency key
 
-	// These find a compensated message; see dedup_compensated.go. findHookRecords has the arguments and columns of
-	// findBatch.
+	// findHookRecords finds a compensated message, with the arguments and columns of find_batch_first; see
+	// dedup_compensated.go.
 	findHookRecords string
-	findUnprocessed string
-	lockRecord      string
 
-	// The number of columns that find and findBatch return. Older statements lack the last column, the message ID of
-	// the row that was found.
-	findColumns      int
-	findBatchColumns int
+	// Only SQLite has these. Elsewhere they are [sqlrun.NoStatement], which does nothing and returns no row.
+	leaseLeft      string // reads the time left on an inbox row's lease
+	fenceInboxRows string // marks the inbox rows as processed, because SQLite's fence updates only inbox_stored
 
 	hasKeylessBatch   bool // a faster insert of several rows exists for messages without idempotency keys
 	hasFenceOne       bool // a faster fence exists for a single message
 	hasRestoringFence bool // a form of that fence also restores the transaction's planner settings
 	canBlockCommits   bool // a handler's own commit of a shared transaction can be made to fail
-	hasRenames        bool // the dialect can record that a consumer was renamed
 }
 
 // statementVariants names a statement, and a cheaper statement with the same arguments and results for messages
@@ -86,40 +69,20 @@ func (v statementVariants) forKey(key inbox.Key) string {
 }
 
 func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table, facts *sqlFacts) *sqlDedup {
-	// fence_ledger runs with the arguments of the fence before it, and accepts only the JSON list that fence takes.
-	// fence_one takes other arguments, so a dialect that has fence_ledger cannot use it.
 	sql := dedupStatements{
 		begin: statementVariants{general: "begin", keyless: db.FirstAvailable("begin_keyless", "begin")},
 		find: statementVariants{
 			general: "find_first",
 			keyless: db.FirstAvailable("find_first_keyless", "find_first"),
 		},
-		findColumns:       2,
-		findBatch:         "find_batch_first",
-		findBatchColumns:  3,
-		retryLeased:       db.FirstAvailable("retry_leased", "retry_exists"),
+		findHookRecords:   db.FirstAvailable("find_hook_records", "find_batch_first"),
 		leaseLeft:         db.FirstAvailable("lease_left"),
 		fenceInboxRows:    db.FirstAvailable("fence_ledger"),
 		hasKeylessBatch:   db.Has("begin_batch_keyless"),
-		hasFenceOne:       db.Has("fence_one") && !db.Has("fence_ledger"),
+		hasFenceOne:       db.Has("fence_one"),
 		hasRestoringFence: db.Has("fence_one_restoring"),
-		canBlockCommits:   db.Has("guard", "unguard"), // guard without unguard would fail every commit
-		hasRenames:        db.Has("name_consumer"),
+		canBlockCommits:   db.Has("guard"),
 	}
-
-	if !db.Has("find_first") {
-		sql.find = statementVariants{general: "find", keyless: "find"}
-		sql.findColumns = 1
-	}
-
-	if !db.Has("find_batch_first") {
-		sql.findBatch = "find_batch"
-		sql.findBatchColumns = 2
-	}
-
-	sql.findHookRecords = db.FirstAvailable("find_hook_records", sql.findBatch)
-	sql.findUnprocessed = db.FirstAvailable("find_unprocessed")
-	sql.lockRecord = db.FirstAvailable("lock_record")
 
 	return &sqlDedup{db: db, sql: sql, pauses: paused, facts: facts, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
 }
@@ -313,8 +276,7 @@ func (s *sqlDedup) keepTablesReachable(ctx context.Context, path string) error {
 	return s.db.Work().KeepTables(ctx, path)
 }
 
-// insertArgs returns the arguments of the begin, expire and lease_left statements. Custom dialects
-// depend on this exact list; see dialect/statements.go.
+// insertArgs returns the arguments of the begin, expire and lease_left statements.
 func (s *sqlDedup) insertArgs(key inbox.Key) []any {
 	return []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
@@ -322,11 +284,11 @@ func (s *sqlDedup) insertArgs(key inbox.Key) []any {
 // find returns the state and message ID of the inbox row that has the key's ID or idempotency key. The state
 // is "" if there is no such row.
 func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
-	_, err = s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &firstID}[:s.sql.findColumns]...)
+	_, err = s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), &state, &firstID)
 	return state, firstID, err
 }
 
-// findArgs returns the arguments of the find and find_first statements.
+// findArgs returns the arguments of the statement find_first.
 func findArgs(key inbox.Key) []any {
 	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
@@ -408,7 +370,7 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key, firsts *delivery.Fir
 
 // peekState is like find, but uses no transaction.
 func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
-	_, err = s.db.RowWithoutTx(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
+	_, err = s.db.RowWithoutTx(ctx, s.sql.find.forKey(key), findArgs(key), &state, &id)
 	return state, id, err
 }
 
@@ -453,16 +415,12 @@ func (s *sqlDedup) undoInsertIfStale(
 	opts delivery.BeginOptions,
 ) (stale bool, err error) {
 	claim := retryClaim(ctx, s.db.Work(), key, opts)
-	if claim == nil || s.sql.retryLeased == sqlrun.NoStatement {
+	if claim == nil {
 		return false, nil
 	}
 
 	args := []any{key.Consumer, key.MessageID, claim.lease.Seq, claim.lease.Receipt}
-	if s.sql.retryLeased == "retry_exists" {
-		args = args[:3] // this older statement takes no lease token
-	}
-
-	stillLeased, err := s.db.Row(ctx, s.sql.retryLeased, args, new(int))
+	stillLeased, err := s.db.Row(ctx, "retry_leased", args, new(int))
 	if err != nil {
 		return false, err
 	}

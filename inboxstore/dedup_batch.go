@@ -261,13 +261,11 @@ func (s *sqlDedup) findConflicts(ctx context.Context, b *keyBatch) error {
 		return nil
 	}
 
-	// The statement returns the key's position N, and the state and message ID of the conflicting row. An older custom
-	// dialect omits the ID, and findBatchColumns is then 2.
+	// The statement returns the key's position N, and the state and message ID of the conflicting row.
 	var n int
 	var state, id *string
-	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]
-	return s.db.Each(ctx, s.sql.findBatch, []any{b.keys[0].Consumer, sqlrun.JSON(conflicting)}, func(scan sqlrun.Scan) error {
-		if err := scan(dest...); err != nil {
+	return s.db.Each(ctx, "find_batch_first", []any{b.keys[0].Consumer, sqlrun.JSON(conflicting)}, func(scan sqlrun.Scan) error {
+		if err := scan(&n, &state, &id); err != nil {
 			return err
 		}
 

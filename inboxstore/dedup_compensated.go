@@ -142,16 +142,14 @@ func (s *sqlDedup) readHookRecords(ctx context.Context, keys []inbox.Key) (recor
 		rows[i] = keyJSON{N: i, ID: key.MessageID, Tenant: key.Tenant, Key: nullable(key.IdempotencyKey)}
 	}
 
-	// The statement returns the key's position N, and the state and message ID of its record. An older custom dialect
-	// omits the ID.
+	// The statement returns the key's position N, and the state and message ID of its record.
 	var n int
 	var state, id *string
-	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]
 	args := []any{rowformat.DeadHookConsumer(consumer), sqlrun.JSON(rows)}
 
 	records = make([]hookRecord, len(keys))
 	err = s.db.Each(ctx, s.sql.findHookRecords, args, func(scan sqlrun.Scan) error {
-		if err := scan(dest...); err != nil {
+		if err := scan(&n, &state, &id); err != nil {
 			return err
 		}
 

@@ -23,8 +23,7 @@ func (s *sqlDedup) findCompensated(ctx context.Context, key inbox.Key) (dead *id
 
 		// Most messages have no record, which one query without a transaction shows.
 		var state, id string
-		dest := []any{&state, &id}[:s.sql.findColumns]
-		if err := peekRow(ctx, s.db, s.sql.find.forKey(key), findArgs(hookKeyOf(key)), dest...); err != nil {
+		if err := peekRow(ctx, s.db, s.sql.find.forKey(key), findArgs(hookKeyOf(key)), &state, &id); err != nil {
 			return nil, wrap("look for a committed dead hook", err)
 		}
 		if state == "" {
@@ -82,7 +81,7 @@ func (s *sqlDedup) readCompensated(ctx context.Context, key inbox.Key, claim *ro
 
 	var row record
 	const noLeaseToken = ""
-	found, err := s.db.Row(ctx, s.sql.lockRecord, []any{dead.Seq, noLeaseToken}, row.lockScanDest()...)
+	found, err := s.db.Row(ctx, "lock_record", []any{dead.Seq, noLeaseToken}, row.lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +137,7 @@ func (s *sqlDedup) readDeadLetter(ctx context.Context, consumer, id string) (*id
 	for _, rowID := range append([]string{id}, copies...) {
 		// The ID can also have a row that is not dead; see [sqlDedup.acceptCanMissDeadRows].
 		var dead *ident.Compensated
-		err := s.db.Each(ctx, s.sql.findUnprocessed, []any{consumer, rowID}, func(scan sqlrun.Scan) error {
+		err := s.db.Each(ctx, "find_unprocessed", []any{consumer, rowID}, func(scan sqlrun.Scan) error {
 			row := &ident.Compensated{Key: inbox.Key{Consumer: consumer, MessageID: id}}
 			var state, metadata string
 			if err := scan(&row.Seq, &state, &row.Payload, &metadata); err != nil {
@@ -169,6 +168,6 @@ func (s *sqlDedup) isReplay(ctx context.Context, claim *rowClaim) (bool, error) 
 	}
 
 	var row record
-	_, err := s.db.Row(ctx, s.sql.lockRecord, []any{claim.lease.Seq, claim.lease.Receipt}, row.lockScanDest()...)
+	_, err := s.db.Row(ctx, "lock_record", []any{claim.lease.Seq, claim.lease.Receipt}, row.lockScanDest()...)
 	return row.lastError.Valid, err
 }

@@ -11,10 +11,6 @@ import (
 
 // hasTenantKeys implements identity.TenantKeyCheck. It includes the rows of the consumer's former name.
 func (s *sqlDedup) hasTenantKeys(ctx context.Context, consumer string) (bool, error) {
-	if !s.db.Has("has_tenant_keys") {
-		return false, nil
-	}
-
 	names := []string{consumer, rowformat.DeadHookConsumer(consumer)}
 	if former, ok := s.formerNamesWithRows.Load(consumer); ok {
 		names = append(names, former.(string))

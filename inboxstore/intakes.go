@@ -24,30 +24,14 @@ type sqlIntakes struct {
 	db      *sqlrun.Runner
 	dedup   *sqlDedup
 	callers *delivery.IntakeCallers
-
-	// These statement names are [sqlrun.NoStatement] if a custom dialect lacks the statement. findRecord reads the number and
-	// state of a stored row by its queue and message ID. findUnprocessed also reads the content, but omits a processed
-	// row. relabelRecord changes a stored row's ID, metadata and error. countWrites counts the transaction's writes.
-	findRecord      string
-	findUnprocessed string
-	relabelRecord   string
-	countWrites     string
 }
 
 func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
-	return sqlIntakes{
-		db:              db,
-		dedup:           dedup,
-		callers:         new(delivery.IntakeCallers),
-		findRecord:      db.FirstAvailable("find_record"),
-		findUnprocessed: db.FirstAvailable("find_unprocessed"),
-		relabelRecord:   db.FirstAvailable("relabel_record"),
-		countWrites:     db.FirstAvailable("count_writes"),
-	}
+	return sqlIntakes{db: db, dedup: dedup, callers: new(delivery.IntakeCallers)}
 }
 
-// deleteInboxRow deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
-// except in the frozen [copyingTransitions]. It also deletes the message's failure count in the intake.
+// deleteInboxRow deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it.
+// It also deletes the message's failure count in the intake.
 //
 // It does nothing if the row is retained, or if the message has passed no intake, in which case the argument in is nil.
 func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) error {
@@ -60,7 +44,7 @@ func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) er
 	// the intake's retry queue, which still needs the count.
 	var retryState string
 	args := []any{rowformat.RetryQueue(in.Consumer), in.MessageID}
-	if _, err := s.db.Row(ctx, s.findRecord, args, new(int64), &retryState); err != nil {
+	if _, err := s.db.Row(ctx, "find_record", args, new(int64), &retryState); err != nil {
 		return err
 	}
 	if retryState != storedPending {
@@ -100,8 +84,8 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	retries, isSQL := c.store.retries.(*sqlRetries)
 
 	// There is no row to delete for a Memory, for a message in the retry queue, or for one without an inbox row in an
-	// intake. A dialect without lock_record cannot check the lease, so its row stays.
-	if !isSQL || c.inRetryQueue || !in.HasRow() || !updatesInPlace(retries.db) {
+	// intake.
+	if !isSQL || c.inRetryQueue || !in.HasRow() {
 		return publish()
 	}
 

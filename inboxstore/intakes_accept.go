@@ -201,7 +201,7 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, error) {
 	r := record{key: inbox.Key{Consumer: q.opts.Target, MessageID: id}}
 	var payload []byte
-	found, err := q.db.Row(ctx, q.sql.findUnprocessed, []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.rawMetadata)
+	found, err := q.db.Row(ctx, "find_unprocessed", []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.rawMetadata)
 	if err != nil {
 		return nil, wrap("accept", err)
 	}

@@ -16,11 +16,11 @@ import (
 
 // CountWrites implements [delivery.IntakeStore]. It returns the database's count of the writes on the transaction's
 // connection. An intake compares two counts to detect that its function has had other effects. The count is unknown if
-// the statement returns no row, or if the dialect lacks it.
+// the statement returns no row.
 func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
 	// Each row is a named counter. MySQL has one for each kind of write, so they are added up.
 	var count delivery.WriteCount
-	err := s.db.Each(ctx, s.countWrites, nil, func(scan sqlrun.Scan) error {
+	err := s.db.Each(ctx, "count_writes", nil, func(scan sqlrun.Scan) error {
 		var name string
 		var writes int64
 		if err := scan(&name, &writes); err != nil {
@@ -64,7 +64,7 @@ func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowfo
 	var metadata string
 
 	// The two unused columns are the state and the payload.
-	found, err := s.db.Row(ctx, s.findUnprocessed, []any{target, id}, &seq, new(string), new([]byte), &metadata)
+	found, err := s.db.Row(ctx, "find_unprocessed", []any{target, id}, &seq, new(string), new([]byte), &metadata)
 	if err != nil {
 		return err
 	}
@@ -115,6 +115,6 @@ func (s sqlIntakes) lockUnleased(ctx context.Context, seq int64) (*record, error
 
 // relabel saves the message ID, the delivery header and the error of r, whose row the caller has locked.
 func (s sqlIntakes) relabel(ctx context.Context, r *record, escape escapeFunc) error {
-	_, err := s.db.Exec(ctx, s.relabelRecord, r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
+	_, err := s.db.Exec(ctx, "relabel_record", r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
 	return err
 }

@@ -153,8 +153,8 @@ func (q intakeQueue) moveToReusedID(
 		moved.origin.Intake = &from
 	}
 
-	// findRecord selects the number and state of the target's row with the new ID. Only its existence matters here.
-	taken, err := q.db.Row(ctx, q.intakes.findRecord, []any{q.opts.Target, moved.key.MessageID}, new(int64), new(string))
+	// find_record selects the number and state of the target's row with the new ID. Only its existence matters here.
+	taken, err := q.db.Row(ctx, "find_record", []any{q.opts.Target, moved.key.MessageID}, new(int64), new(string))
 	if err != nil {
 		return nil, err
 	}

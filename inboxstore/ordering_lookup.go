@@ -82,7 +82,7 @@ func (s *sqlOrdering) findLaneShared(
 
 	// Outside a router, the context of each call may select another database.
 	inRouter := d != nil && d.Handler != nil && d.Subscription != nil
-	if canShare && inRouter && s.sharesLookups {
+	if canShare && inRouter {
 		g, first := s.lookups.join(lookupScope{handler: d.Handler, consumer: p.Key.Consumer}, call)
 		if first {
 			// The first caller runs the query for the whole group. If no other call has joined and only ordering
@@ -197,7 +197,7 @@ func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary d
 	ctx = delivery.WithValuesOf(ctx, delivery.FromContext(ctx).Subscription)
 	listed := map[int][]string{}
 
-	err := s.db.EachWithoutTx(ctx, s.summarizeSQL, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
+	err := s.db.EachWithoutTx(ctx, "summarize_stored", []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
 		var kind int
 		var text string
 		err := scan(&kind, &text)

@@ -81,10 +81,10 @@ func (s *sqlQueue) backlogOf(
 			return b, err
 		}
 
-		// countByTopic counts the consumer's unfinished and dead messages from a broker, by topic. StatsLimit limits
+		// count_by_topic counts the consumer's unfinished and dead messages from a broker, by topic. StatsLimit limits
 		// the rows that it counts.
 		args := []any{consumer, outboxstore.StatsLimit}
-		byTopic, err = sqlrun.AllInNewTx(ctx, s.db, s.sql.countByTopic, args, scanTopic, uow.ReadOnly())
+		byTopic, err = sqlrun.AllInNewTx(ctx, s.db, "count_by_topic", args, scanTopic, uow.ReadOnly())
 		if err != nil {
 			return nil, err
 		}

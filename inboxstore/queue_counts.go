@@ -75,7 +75,7 @@ func countStored(ctx context.Context, store queueCounter, consumer string) (Stor
 
 // countRetrying counts the accepted messages that are retrying. StatsLimit limits the rows that it examines.
 func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
-	_, err = s.db.RowInReadTx(ctx, s.sql.countRetrying, []any{consumer, outboxstore.StatsLimit}, &n)
+	_, err = s.db.RowInReadTx(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
 	return n, err
 }
 
@@ -129,14 +129,14 @@ type queueCount struct {
 	retrying int64 // the pending messages that have failed before
 }
 
-// prefetchCounts counts the queues of the consumers in one statement, if the store supports that. Otherwise its result
+// prefetchCounts counts the queues of the consumers in one statement. For a Memory, its result
 // holds no counts, and queries the store for each queue when asked.
 //
 // If the statement fails, the queues are counted separately, which reports any lasting error. Those
 // shorter statements may also succeed under the server's statement timeout.
 func prefetchCounts(ctx context.Context, store queueCounter, consumers []string) prefetchedCounter {
 	s, ok := store.(*sqlQueue)
-	if !ok || !s.sql.hasCountQueues || len(consumers) == 0 {
+	if !ok || len(consumers) == 0 {
 		return prefetchedCounter{queueCounter: store}
 	}
 

@@ -84,7 +84,7 @@ func (s *sqlQueue) isAcceptedButUnstored(ctx context.Context, consumer, id strin
 	}
 
 	var storedState string
-	_, err = s.db.Row(ctx, s.sql.findUnprocessed, []any{consumer, id}, new(int64), &storedState, new([]byte), new(string))
+	_, err = s.db.Row(ctx, "find_unprocessed", []any{consumer, id}, new(int64), &storedState, new([]byte), new(string))
 	if err != nil {
 		return false, err
 	}

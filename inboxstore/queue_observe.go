@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"go.opentelemetry.io/otel/metric"
@@ -81,9 +80,8 @@ func observe(
 			return nil, err
 		}
 
-		// A database without the table of pauses is observed as having no paused consumer.
 		list, err := store.Pauses(ctx)
-		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		if err != nil {
 			return nil, err
 		}
 

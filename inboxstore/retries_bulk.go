@@ -20,8 +20,8 @@ import (
 // deletes them, "forget" deletes failure counts, and "unpostpone" deletes stored rows.
 
 // usesBulk reports whether n messages are changed with the statements of bulk.sql.
-func (s *inPlaceTransitions) usesBulk(n int) bool {
-	return n > 1 && s.hasBulkSQL
+func (s *transitions) usesBulk(n int) bool {
+	return n > 1
 }
 
 // recordJSON is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
@@ -56,7 +56,7 @@ func recordsJSON(records []*record) []recordJSON {
 
 // execRecords runs a statement of bulk.sql, unless there are no rows. The first argument of the statement is rows, as
 // JSON, and args follow it.
-func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows []recordJSON, args ...any) (err error) {
+func (s *transitions) execRecords(ctx context.Context, name string, rows []recordJSON, args ...any) (err error) {
 	if len(rows) > 0 {
 		_, err = s.db.Exec(ctx, name, append([]any{sqlrun.JSON(rows)}, args...)...)
 	}
@@ -64,7 +64,7 @@ func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows 
 }
 
 // eachRecord is like execRecords for a statement that returns rows.
-func (s *inPlaceTransitions) eachRecord(
+func (s *transitions) eachRecord(
 	ctx context.Context,
 	name string,
 	rows []recordJSON,
@@ -78,7 +78,7 @@ func (s *inPlaceTransitions) eachRecord(
 
 // lockPage locks the stored rows with the given numbers, except those with an unexpired lease. It returns the rows
 // for which keep is true, in order of their numbers.
-func (s *inPlaceTransitions) lockPage(
+func (s *transitions) lockPage(
 	ctx context.Context,
 	seqs []int64,
 	keep func(*record) bool,
@@ -104,7 +104,7 @@ func (s *inPlaceTransitions) lockPage(
 // findInboxStates returns, by row number, the state of the inbox row that has each record's ID or confirmed idempotency
 // key, or "" if there is none. If both have a row, the key's row decides, unless the ID's row is processed or
 // accepted. [sqlDedup.find] does the same for one message.
-func (s *inPlaceTransitions) findInboxStates(
+func (s *transitions) findInboxStates(
 	ctx context.Context,
 	records []*record,
 ) (states map[int64]string, err error) {
@@ -138,7 +138,7 @@ func (set identitySet) hasAny(ids ...identity) bool {
 // replayMany makes the dead messages among seqs pending again, deletes their failure counts, and returns the consumer
 // of each replayed row. A message stays dead if it would be a duplicate. Unlike replayEach, it uses a fixed number of
 // statements, except for intakes and for the rows that it must try again.
-func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *transitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
 	if err != nil {
 		return nil, err
@@ -200,7 +200,7 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 // chooseReplays returns the dead records that can be replayed, and restores their inbox rows in their intakes. states
 // is the result of findInboxStates. accepted holds the numbers of the chosen rows that need new inbox rows. duplicates
 // holds those of the rows whose ID or idempotency key is taken by an earlier row, or in their intake.
-func (s *inPlaceTransitions) chooseReplays(
+func (s *transitions) chooseReplays(
 	ctx context.Context,
 	records []*record,
 	states map[int64]string,
@@ -248,7 +248,7 @@ func (s *inPlaceTransitions) chooseReplays(
 // giveUpMany marks the messages among seqs as dead that giveUp accepts. Unlike giveUp, it uses a fixed number of
 // statements, except for intakes and large metadata. It returns the consumer of each changed row. rest holds the
 // numbers of the rows that it could not decide, which the caller must pass to giveUp after this transaction.
-func (s *inPlaceTransitions) giveUpMany(
+func (s *transitions) giveUpMany(
 	ctx context.Context,
 	seqs []int64,
 	escape escapeFunc,
@@ -329,7 +329,7 @@ func (s *inPlaceTransitions) giveUpMany(
 // insertInboxRows inserts the inbox rows of records with distinct message IDs, as lockUnhandled does.
 // Concurrent deliveries then block until the transaction ends. The caller must delete the inbox rows of
 // inserted. free holds the row numbers of the records whose ID and idempotency key had no inbox row.
-func (s *inPlaceTransitions) insertInboxRows(
+func (s *transitions) insertInboxRows(
 	ctx context.Context,
 	records []*record,
 ) (inserted []*record, free map[int64]bool, err error) {
@@ -386,7 +386,7 @@ const maxBulkMetadata = 1 << 20
 // buryRecords marks locked rows as dead, after the caller has deleted their inbox rows. It also deletes their failure
 // counts, and any row with the same ID in the consumer's other queue. It changes the records' queue and origin to
 // match. A row without an error gets errorText.
-func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record, errorText string, escape escapeFunc) error {
+func (s *transitions) buryRecords(ctx context.Context, records []*record, errorText string, escape escapeFunc) error {
 	all := recordsJSON(records)
 	if err := s.execRecords(ctx, "unpostpone_records", all); err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -30,36 +29,20 @@ type sqlFailures struct {
 	facts     *sqlFacts
 	history   *activity.History
 	txOptions []uow.Option // of Fail's transaction
-
-	// These are names of statements, or empty if the dialect lacks them, in which case running them does nothing.
-	// failingFor returns the time since a message's first failure. For clearBacklogKeySQL, see clearBacklogKey.
-	failingFor, clearBacklogKeySQL string
-
-	// readCount returns a failure count, in the transaction of ctx.
-	readCount func(context.Context, inbox.Key) (int, error)
 }
 
 func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
 	s := &sqlFailures{
-		db:                 db,
-		dedup:              dedup,
-		facts:              facts,
-		history:            activity.NewHistory(db.Work(), storage.Inbox),
-		clearBacklogKeySQL: db.FirstAvailable("leave_backlog"),
+		db:      db,
+		dedup:   dedup,
+		facts:   facts,
+		history: activity.NewHistory(db.Work(), storage.Inbox),
 	}
 
 	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
 	// reads and writes the history. Fail needs only row locks.
 	if db.Work().Dialect().Name == dialect.Postgres.Name {
 		s.txOptions = []uow.Option{uow.At(sql.LevelReadCommitted)}
-	}
-	if updatesInPlace(db) { // a dialect with those statements also has failing_for
-		s.failingFor = "failing_for"
-	}
-
-	s.readCount = s.selectCount
-	if !db.Has("failure_count") {
-		s.readCount = countFromFacts(facts)
 	}
 
 	return s
@@ -133,7 +116,7 @@ func (s *sqlFailures) isExcused(ctx context.Context, f delivery.Failure, period,
 	}
 
 	var micros int64
-	found, err := s.db.Row(ctx, s.failingFor, []any{f.Consumer, f.MessageID}, &micros)
+	found, err := s.db.Row(ctx, "failing_for", []any{f.Consumer, f.MessageID}, &micros)
 	if err != nil {
 		return false, err
 	}
@@ -153,7 +136,7 @@ func (s *sqlFailures) isExcused(ctx context.Context, f delivery.Failure, period,
 	// be part of age.
 	paused, err := s.dedup.pauses.UnreportedTime(ctx, f.Consumer, age)
 	if err != nil {
-		return false, optional.IgnoreUnsupported(err)
+		return false, err
 	}
 	return age-paused < grace, nil
 }
@@ -200,8 +183,7 @@ func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID strin
 }
 
 // countPostponed counts the failure of a message that is about to be postponed, and returns the number of its failed
-// deliveries. With [delivery.Details.Uncounted], it leaves the count unchanged and returns it, or 0 if the dialect
-// cannot read counts.
+// deliveries. With [delivery.Details.Uncounted], it leaves the count unchanged and returns it.
 //
 // In both modes, it takes the message out of a paused backlog, and fails if the message has been erased.
 func (s *sqlFailures) countPostponed(
@@ -215,7 +197,7 @@ func (s *sqlFailures) countPostponed(
 	}
 
 	attempts, err = s.count(ctx, p.Key)
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err != nil {
 		return 0, err
 	}
 
@@ -261,8 +243,8 @@ func (s *sqlFailures) count(ctx context.Context, key inbox.Key) (n int, err erro
 	return n, err
 }
 
-// selectCount is readCount for a dialect with the statement failure_count. It returns 0 if the message has no count.
-func (s *sqlFailures) selectCount(ctx context.Context, key inbox.Key) (n int, err error) {
+// readCount returns a message's failure count, or 0 if it has none. It runs in the transaction of ctx.
+func (s *sqlFailures) readCount(ctx context.Context, key inbox.Key) (n int, err error) {
 	_, err = s.db.Row(ctx, "failure_count", []any{key.Consumer, key.MessageID}, &n)
 	return n, err
 }
@@ -349,8 +331,7 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 		return nil
 	}
 
-	// An erasure is recorded in a table of marks, and leaves an inbox row that says "processed". Without such an inbox
-	// row, the marks need not be read.
+	// An erasure leaves an inbox row that says "processed". Without one, the stored rows need not be read.
 	state, err := s.dedup.inboxState(ctx, consumer, id)
 	if err != nil {
 		return err
@@ -359,20 +340,15 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 		return nil
 	}
 
-	err = s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		rows, err := s.facts.readMessageRows(ctx, tx, consumer, id)
-		if err != nil {
-			return err
-		}
+	rows, err := s.facts.readMessage(ctx, consumer, id)
+	if err != nil {
+		return err
+	}
+	if row := rows.currentRow(); row != nil && row.Erased {
+		return inbox.ErrInFlight
+	}
 
-		if row := rows.currentRow(); row != nil && row.Erased {
-			return inbox.ErrInFlight
-		}
-		return nil
-	})
-
-	// A database without the table of marks has no record of erasures.
-	return optional.IgnoreUnsupported(err)
+	return nil
 }
 
 // needsErasureCheck reports whether requireUnerased must check the failure that opts describes. It need not in two
@@ -400,6 +376,6 @@ func mayHaveBacklogKey(ctx context.Context, f delivery.Failure, opts callOptions
 // messages that a pause has stored stay in order under a generated ordering key, and clearBacklogKey removes that
 // key; see [rowformat.BacklogKey].
 func (s *sqlFailures) clearBacklogKey(ctx context.Context, consumer, id string) (err error) {
-	_, err = s.db.Exec(ctx, s.clearBacklogKeySQL, rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
+	_, err = s.db.Exec(ctx, "leave_backlog", rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
 	return err
 }

@@ -53,7 +53,7 @@ func (s *sqlRetries) readHasFailed(ctx context.Context, key inbox.Key, skipCount
 	// The statement of facts.read returns both the rows and the count, but visits every consumer in three tables. It
 	// therefore runs only for a message that has a row, which a broker's message rarely does.
 	claim := deliveryClaim(ctx, key)
-	readsRows, err := s.mayHaveReadableRow(ctx, key, claim)
+	readsRows, err := s.mayHaveRow(ctx, key, claim)
 	if err != nil {
 		return false, err
 	}
@@ -77,13 +77,9 @@ func (s *sqlRetries) readHasFailed(ctx context.Context, key inbox.Key, skipCount
 	return count > 0, err
 }
 
-// mayHaveReadableRow returns false if neither queue of the consumer has a row with the message's ID, or if a custom
-// dialect lacks the statements that read such a row.
-func (s *sqlRetries) mayHaveReadableRow(ctx context.Context, key inbox.Key, claim *rowClaim) (bool, error) {
-	if s.facts.errNoMessageRows != nil {
-		return false, nil
-	}
-	if claim != nil || !s.db.Has("find_stored") {
+// mayHaveRow returns false if neither queue of the consumer has a row with the message's ID.
+func (s *sqlRetries) mayHaveRow(ctx context.Context, key inbox.Key, claim *rowClaim) (bool, error) {
+	if claim != nil {
 		return true, nil
 	}
 
@@ -119,10 +115,10 @@ func (f fact) isRowOfFailed(claim *rowClaim) bool {
 		return false
 	}
 
-	// The handler's transaction marks an accepted message as processed before the handler runs. Any other processed row
-	// belongs to an earlier message with the same ID.
+	// The handler's transaction marks an accepted message as processed before the handler runs. Any other processed or
+	// canceled row belongs to an earlier message with the same ID.
 	isDelivered := claim != nil && claim.lease.Seq == f.Seq
-	if f.state == storedProcessed && !isDelivered {
+	if f.isFinished() && !isDelivered {
 		return false
 	}
 

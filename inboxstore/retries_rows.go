@@ -16,12 +16,11 @@ import (
 //
 // A consumer's queue of accepted messages has the consumer's name, and also holds its dead rows.
 
-// storedRows holds the steps on rows of inbox_stored that do not depend on the [transitions].
+// storedRows holds the steps on rows of inbox_stored that several [transitions] share.
 type storedRows struct {
-	db           *sqlrun.Runner
-	dedup        *sqlDedup
-	intakes      sqlIntakes
-	deleteRowSQL string // deletes a message's row from one queue; [sqlrun.NoStatement] if the dialect lacks it
+	db      *sqlrun.Runner
+	dedup   *sqlDedup
+	intakes sqlIntakes
 }
 
 // findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
@@ -46,7 +45,7 @@ func (s *storedRows) execFenced(ctx context.Context, statement string, args ...a
 
 // deleteRetry deletes the row of a message in the retry queue, if there is one.
 func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
-	_, err = s.db.Exec(ctx, s.deleteRowSQL, rowformat.RetryQueue(key.Consumer), key.MessageID)
+	_, err = s.db.Exec(ctx, stmtDeleteStoredRow, rowformat.RetryQueue(key.Consumer), key.MessageID)
 	return err
 }
 
@@ -62,8 +61,7 @@ func (s *storedRows) replaceContent(ctx context.Context, r *record, content []an
 // insertDead stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
 // overwrites the one with the same ID. insertDead then deletes the message's row in the retry queue, if any.
 //
-// It is used for dialects without lifecycle.sql and, on any dialect, when the application calls Bury itself rather
-// than through the middlewares.
+// It is used when the application calls Bury itself rather than through the middlewares.
 func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFunc) error {
 	// A message that another delivery has processed, or is handling, must not become dead.
 	if err := s.dedup.lockUnhandled(ctx, r); err != nil {
@@ -125,7 +123,7 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 }
 
 // postponeAgain ends the lease of a failed delivery, stores its error and attempt count, and makes its row due after
-// wait. Unlike [inPlaceTransitions.reschedule], it leaves the row's tenant and idempotency key unchanged. It returns
+// wait. Unlike [transitions.reschedule], it leaves the row's tenant and idempotency key unchanged. It returns
 // [inbox.ErrInFlight] if the lease is lost.
 func (s *storedRows) postponeAgain(
 	ctx context.Context,

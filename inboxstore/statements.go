@@ -2,8 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -22,7 +20,7 @@ var sqlFiles = []string{
 	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
 }
 
-// Statements whose names in the SQL files do not say what they do. Custom dialects depend on those names.
+// Statements whose names in the SQL files do not say what they do.
 const (
 	stmtDeleteInboxRow          = "unstage" // takes the consumer and the message ID
 	stmtDeleteFailureCount      = "forget"
@@ -36,19 +34,6 @@ const (
 	stmtListQueues              = "consumers"
 	stmtInsertReplayedInboxRows = "replay_ledger"
 )
-
-// updatesInPlace reports whether a failed message can change its state within its row, instead of being copied to a new
-// one; see [transitions]. That requires lifecycle.sql and retry.sql, which are recognized by one statement each.
-func updatesInPlace(db *sqlrun.Runner) bool { return db.Has("lock_record", "postpone") }
-
-// errUnlessSupported returns nil if the dialect supports an operation, and otherwise that operation's error.
-// The verb in format receives the dialect's name.
-func errUnlessSupported(db *sqlrun.Runner, supported bool, format string) error {
-	if supported {
-		return nil
-	}
-	return fmt.Errorf(format+": %w", db.Work().Dialect().Name, errors.ErrUnsupported)
-}
 
 // escapeFunc adapts text to the encoding of the database. It returns the text unchanged unless the database has
 // rejected a character; see [writeSeparately].

@@ -52,8 +52,7 @@ type deliverer struct {
 
 var (
 	// errNacked is used in place of the handler's error, which a subscriber does not see.
-	errNacked     = errors.New("the delivery was nacked")
-	errOtherTopic = errors.New("the subscription claimed a retry from a topic that it does not subscribe to; add the claim_bounded statement to the custom SQL dialect so that claims filter by topic")
+	errNacked = errors.New("the delivery was nacked")
 
 	// These errors wrap context.Canceled so that the outboxstore.Forwarder that runs the
 	// subscription counts no failed attempt. It also releases its leases on later messages with the
@@ -84,12 +83,6 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	}
 
 	claim, state := d.registerDelivery(ctx, msg, row, origin)
-
-	// A custom dialect's claim may not filter by topic, and so can lease a retry that is meant for another subscription.
-	isBrokerRetry := claim.inRetryQueue && state.Stored.Broker
-	if isBrokerRetry && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
-		return outboxstore.Rejected(errOtherTopic)
-	}
 
 	queued := time.Now()
 	if !claim.inRetryQueue {

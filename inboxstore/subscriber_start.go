@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -131,9 +130,6 @@ func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 		return inbox.Duplicate, nil
 	}
 
-	if errors.Is(findErr, errors.ErrUnsupported) { // the dialect has no find.sql
-		return inbox.InFlight, nil
-	}
 	return inbox.InFlight, findErr
 }
 

@@ -158,9 +158,8 @@ func findKeyedRetries(ctx context.Context, store *components, consumer string) (
 	queue := rowformat.RetryQueue(consumer)
 	s, ok := store.queue.(*sqlQueue)
 
-	// A Memory, or a dialect without the statement first_keyed, can only count the queue's rows. Any row may then have
-	// an ordering key and be due.
-	if !ok || !s.sql.hasFirstKeyed {
+	// A Memory can only count the queue's rows. Any row may then have an ordering key and be due.
+	if !ok {
 		stats, err := store.queue.stats(ctx, queue)
 		found = stats.Pending+stats.Leased > 0
 		return found, found, err

@@ -63,7 +63,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 // predictCanStore predicts s.canStore while the subscriber subscribes.
 func (s *subscription) predictCanStore() bool {
 	predicted := s.router.predictPlan(s.request.spec)
-	return predicted.receivesStored && !s.router.store.noRetryQueue
+	return predicted.receivesStored
 }
 
 // needsRescue reports whether the subscriber has marked msg as near the broker's delivery limit.

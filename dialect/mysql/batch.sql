@@ -27,19 +27,6 @@ ORDER BY x.state = 'k', x.id
 ON DUPLICATE REPEAT;
 SELECT JSON_ARRAY(CONVERT(g.id USING utf8mb4)), '' FROM {ids @inbox_new};
 
--- For each message that begin_batch skipped, looks up the inbox row with the same message ID or
--- idempotency key. If two rows match, a row that is not leased is preferred. Returns the message's
--- position n and the row's state. The state is NULL if the row no longer exists.
---
--- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
--- name: find_batch
-SELECT found.n, COALESCE(NULLIF(found.a, 'l'), NULLIF(found.b, 'l'), found.a, found.b)
-FROM (SELECT g.n,
-             (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = $1 AND m.message_id = g.id) AS a,
-             (SELECT m.state FROM inbox_messages AS k STRAIGHT_JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.message_id = k.owner
-              WHERE k.consumer = $1 AND k.message_id = {key g.tenant, 0x00, g.k}) AS b
-      FROM {ids $2}) AS found;
-
 -- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
 -- also identifies the original of each duplicate. Returns n, the row's state and the row's message
 -- ID for each message. The state is NULL if the row no longer exists.

@@ -55,7 +55,8 @@ DELETE o FROM {records @inbox_gone};
 -- name: bury_records
 UPDATE JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', metadata LONGTEXT CHARACTER SET utf8mb4 PATH '$.metadata')) AS g {row inbox_stored}
 SET o.consumer = {consumer}, o.state = 'dead', o.metadata = COALESCE(g.metadata, o.metadata), o.last_error = IF(LENGTH(o.last_error) > 0, o.last_error, $2),
-    o.due_at = {now}, o.finished_at = {now}, o.lane = NULL, {unleased};
+    o.due_at = {now}, o.finished_at = {now}, o.lane = NULL, {unleased},
+    o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL;
 
 -- The first two steps take the lock of the part alone for each message from a broker. See superseded
 -- in dead.sql for the last condition on an accepted message.

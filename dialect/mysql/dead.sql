@@ -117,7 +117,8 @@ WHERE m.consumer = $1 AND m.message_id = $2;
 -- name: bury
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET o.state = 'dead', o.topic = $3, o.payload = $4, o.metadata = $5, o.last_error = $6, o.rejections = $7, o.tenant_id = $8, o.idempotency_key = $9,
-    o.ordering_key = NULL, o.lane = NULL, o.content_type = NULL, o.source = NULL, o.occurred_at = NULL, o.finished_at = {now}
+    o.ordering_key = NULL, o.lane = NULL, o.content_type = NULL, o.source = NULL, o.occurred_at = NULL, o.finished_at = {now},
+    o.erased_at = NULL, o.stripped = FALSE, o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.consumer = $1 AND o.message_id = $2;
 {number};
 INSERT INTO inbox_stored (seq, consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key, finished_at)

@@ -29,7 +29,7 @@ SELECT 0, '', '', '', NULL, NULL, NULL FROM looked HAVING COUNT(*) = $5
 -- name: dead_errors
 WITH looked AS (
     SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished)
-    WHERE state = 'dead' AND finished_at <= {now} - $4 ORDER BY finished_at DESC, seq DESC LIMIT $5
+    WHERE state = 'dead' AND stripped = FALSE AND finished_at <= {now} - $4 ORDER BY finished_at DESC, seq DESC LIMIT $5
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, o.finished_at, o.finished_at AS at
 FROM looked AS g {row inbox_stored}
@@ -37,26 +37,62 @@ WHERE {asked} AND {taken o.consumer, o.message_id} IS NULL
 UNION ALL {more}
 ORDER BY at DESC, seq;
 
--- Returns the last errors of inbox messages that have a failure record and are not processed. The
--- columns are those of dead_errors, with sequence number 0 and the actual times of the first and
--- last failure.
+-- Returns the last errors of inbox messages that are not processed, and have a failure record or an
+-- expired lease. The columns are those of dead_errors, with sequence number 0 and the actual times of
+-- the first and last failure. The rows are unordered, and a message can have two.
 --
 -- Arguments:
 --   $1  consumer, or '' for any
 --   $2  topic, or '' for any
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the last failure, in microseconds
---   $5  maximum number of rows to examine
+--   $5  maximum number of rows to examine, applied separately to failure records and expired leases
 -- name: failing_errors
-WITH looked AS (
+WITH failing AS (
     SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
     WHERE last_failed_at <= {now} - $4 ORDER BY last_failed_at DESC LIMIT $5
+), expired AS (
+    SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_lapsed) WHERE last_expired_at <= {now} - $4 ORDER BY last_expired_at DESC LIMIT $5
 )
-SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, LEAST(o.first_failed_at, o.last_failed_at), o.last_failed_at AS at
-FROM looked AS g STRAIGHT_JOIN inbox_failures AS o FORCE INDEX (PRIMARY) ON o.consumer = g.consumer AND o.message_id = g.message_id
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, LEAST(o.first_failed_at, o.last_failed_at), o.last_failed_at
+FROM failing AS g STRAIGHT_JOIN inbox_failures AS o FORCE INDEX (PRIMARY) ON o.consumer = g.consumer AND o.message_id = g.message_id
 WHERE {asked} AND NOT ({taken o.consumer, o.message_id} <=> 'p')
-UNION ALL {more}
-ORDER BY at DESC;
+UNION ALL
+SELECT 0, {owner s.consumer}, s.topic, s.message_id, {reported_error}, s.first_expired_at, s.last_expired_at
+FROM expired AS g STRAIGHT_JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = g.seq
+WHERE {reported_error} IS NOT NULL
+  AND (LENGTH($1) = 0 OR {owner s.consumer} = $1) AND (LENGTH($2) = 0 OR s.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, {reported_error}) > 0)
+  AND NOT ({taken {owner s.consumer}, s.message_id} <=> 'p')
+UNION ALL
+SELECT 0, '', '', '', NULL, NULL, NULL FROM DUAL WHERE (SELECT COUNT(*) FROM failing) >= $5 OR (SELECT COUNT(*) FROM expired) >= $5;
+
+-- The error to report for the row s, whose lease has expired. The text is that of delivery.ExpiredLeasesError.
+-- part: reported_error
+CASE WHEN {only_waited s} THEN CONCAT('the lease expired before the delivery finished; the process may have crashed (expired leases: ', s.expired_leases, ')')
+     ELSE s.last_error END
+
+-- Whether the row {1} holds a broker's message that has never failed.
+-- part: only_waited
+({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
+
+-- Returns the sequence number and the number of expired leases of each given row that has had any.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: expired_leases
+SELECT o.seq, o.expired_leases FROM {seqs $1} {row inbox_stored} WHERE o.expired_leases IS NOT NULL;
+
+-- Counts an expired lease, stores an error, ends the new lease and makes the row due after "delay"
+-- microseconds. Only rows whose lease token is still current are affected. As after a nack, the row's
+-- failure count grows, but no attempt is counted. A message that has only waited gets neither an error
+-- nor a failure.
+--
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
+-- name: back_off
+UPDATE {leases} {row inbox_stored}
+SET o.state = 'accepted', {unleased}, o.last_error = CASE WHEN NOT {only_waited o} THEN g.error END,
+    o.due_at = {now} + g.delay, o.rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END,
+    o.expired_leases = COALESCE(o.expired_leases, 0) + 1, o.first_expired_at = COALESCE(o.first_expired_at, {now}), o.last_expired_at = {now}
+WHERE o.lease_token = g.lease_token;
 
 -- Returns the last errors of outbox messages that failed to publish and are dead or retrying.
 --
@@ -77,7 +113,7 @@ ORDER BY at DESC;
 -- rows was reached, and false for the other limits.
 --
 -- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
--- attempted. Only such rows have the errors of outbox_errors.sql.
+-- attempted. Only such rows can have an outage error.
 -- name: refused
 WITH dead AS (
     SELECT seq, 1 AS dead FROM outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4

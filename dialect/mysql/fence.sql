@@ -17,7 +17,8 @@ STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consum
 SET m.state = 'p', m.recorded_at = {now}
 WHERE o.lease_token = g.lease_token AND o.state = 'leased' AND m.state = 'a';
 UPDATE {leases} {row inbox_stored}
-SET o.state = 'processed', o.finished_at = {now}, o.lane = NULL, {unleased}
+SET o.state = 'processed', o.finished_at = {now}, o.lane = NULL, {unleased},
+    o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
@@ -35,7 +36,8 @@ DELETE d FROM inbox_stored AS o FORCE INDEX (PRIMARY)
 STRAIGHT_JOIN inbox_stored AS d FORCE INDEX (inbox_stored_id) ON d.consumer = o.consumer AND d.message_id = o.message_id AND d.state = 'dead'
 WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
-SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
+SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased},
+    o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 
 -- Records that the delivery of a claimed message has started, by removing a suffix from its lease

@@ -40,25 +40,6 @@ INSERT INTO inbox_messages (consumer, message_id, tenant_id, state)
 VALUES (CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), 'p')
 RETURNING 'fresh', '';
 
--- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
--- there is none. If two rows match, a row that is not leased is preferred, because the handler of a
--- leased row may still fail.
---
--- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
---
--- The library runs this lookup when the begin statement could not insert the inbox row because of a
--- conflict.
--- name: find
-SELECT state FROM (
-    SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2
-    UNION ALL
-    SELECT m.state FROM inbox_messages AS k FORCE INDEX (PRIMARY)
-    STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = k.owner
-    WHERE k.consumer = $1 AND k.message_id = {key $3, 0x00, $4}
-) AS found
-ORDER BY state = 'l'
-LIMIT 1;
-
 -- Returns the state and message ID of the inbox row that has the given message ID or idempotency
 -- key. If two rows match, a row that is not leased is preferred. The returned ID tells the caller
 -- which earlier message the given one duplicates.

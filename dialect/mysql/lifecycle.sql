@@ -51,7 +51,10 @@ WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_
 -- name: update_record
 UPDATE inbox_stored AS o
 SET o.consumer = $2, o.state = $3, o.tenant_id = $4, o.idempotency_key = $5, o.metadata = $6, o.last_error = $7, o.rejections = $8,
-    o.due_at = {now} + $9, o.finished_at = IF($3 = 'dead', {now}, NULL), o.lane = IF($3 = 'dead', NULL, o.ordering_key), {unleased}
+    o.due_at = {now} + $9, o.finished_at = IF($3 = 'dead', {now}, NULL), o.lane = IF($3 = 'dead', NULL, o.ordering_key), {unleased},
+    o.expired_leases = CASE WHEN $3 <> 'dead' THEN o.expired_leases END,
+    o.first_expired_at = CASE WHEN $3 <> 'dead' THEN o.first_expired_at END,
+    o.last_expired_at = CASE WHEN $3 <> 'dead' THEN o.last_expired_at END
 WHERE o.seq = $1;
 
 -- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
@@ -132,12 +135,12 @@ SET @inbox_payload = NULL;
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id >= $2 AND message_id < $3;
 
--- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
--- It runs in the transaction of an intake.
+-- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed
+-- or canceled. It runs in the transaction of an intake.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: find_unprocessed
-SELECT seq, state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2 AND state <> 'processed';
+SELECT seq, state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2 AND state NOT IN ('processed', 'canceled');
 
 -- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
 -- It runs in the transaction of an intake.

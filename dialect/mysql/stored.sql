@@ -3,8 +3,8 @@
 -- holds the queue name. Shared parts are in parts.sql.
 --
 -- The statements mirror those in outbox.sql, which explains their design. The stored states are
--- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
--- 'dead'.
+-- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed',
+-- 'canceled' and 'dead'.
 
 -- The SQL fragments below fill in the placeholders of the claim, release and stats statements in
 -- parts.sql, which the inbox shares with the outbox.
@@ -17,10 +17,6 @@ accepted
 
 -- part: of_queue
 consumer = ${1} AND
-
--- Only the parts.sql of earlier releases uses this part.
--- part: by_queue
-consumer,
 
 -- part: keys_after
 {anew CAST($11 AS BINARY) AS queue}
@@ -76,7 +72,7 @@ COALESCE(g.seq, {first} + g.n)
 -- Stores messages for a consumer to handle later. Each gets a deduplication record in
 -- inbox_messages (its inbox row) and a row in inbox_stored. It skips each message whose ID or
 -- idempotency key already has an inbox row, or whose ID is in the consumer's retry queue. A message
--- that is not skipped replaces any processed row with its ID in inbox_stored. If its ID has a dead
+-- that is not skipped replaces any processed or canceled row with its ID. If its ID has a dead
 -- row, it gets only the inbox row, and the library decides whether it replaces that row. Returns one
 -- row per accepted message: the JSON array [[seq, '', id, due]], and an empty string.
 --
@@ -127,7 +123,7 @@ WHERE {is_new};
 -- For each message that the append statement skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
--- a dead one, the result has sequence number 0 and no payload.
+-- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
 -- ordering key, payload, metadata, content type, source, occurrence time and due time.
@@ -160,7 +156,8 @@ FROM {ids $1}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = $2 AND m.message_id = COALESCE(
     (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = g.id),
     (SELECT i.owner FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = {key g.tenant, 0x00, g.k}))
-LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead'
+LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.message_id
+    AND o.state <> 'dead' AND o.erased_at IS NULL AND NOT o.stripped
 UNION ALL
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
@@ -186,7 +183,7 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 --   $11  queue name
 --   $12  topic, or '' for any
 --
--- The optional column lease_expired follows the row's other columns. If the claim has taken over an
+-- The column lease_expired follows the row's other columns. If the claim has taken over an
 -- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
 -- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 -- name: claim_bounded

@@ -39,22 +39,6 @@ WITH {bound}, staged AS (
 SELECT (SELECT CASE count(*) WHEN $4::int THEN 'all' ELSE json_agg(message_id)::text END FROM staged),
        concat(left(set_config('lock_timeout', (SELECT before FROM bound), true), 0), current_schemas(false)::text);
 
--- For each message that begin_batch skipped, looks up the inbox row with the same message ID or
--- idempotency key. If two rows match, a row that is not leased is preferred. Returns the message's
--- position n and the row's state. The state is NULL if the row no longer exists.
---
--- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
--- name: find_batch
-SELECT g.n, (
-    SELECT found.state::text FROM (
-        SELECT state FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN g.id AND g.id}
-        UNION ALL
-        SELECT state FROM {row_by_key m.consumer = $1 AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}
-    ) AS found
-    ORDER BY found.state = 'l'
-    LIMIT 1)
-FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key text);
-
 -- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
 -- also identifies the original of each duplicate. Returns n, the row's state and the row's message
 -- ID for each message. A message whose row no longer exists is omitted.

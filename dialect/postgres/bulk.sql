@@ -74,7 +74,8 @@ DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(
 WITH found AS MATERIALIZED (SELECT o.part, o.location, o.consumer, g.metadata FROM {records} {record})
 UPDATE inbox_stored AS d
 SET consumer = found.consumer, state = 'dead', metadata = coalesce(found.metadata, d.metadata), last_error = coalesce(nullif(d.last_error, ''), $2::text),
-    due_at = now(), finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    due_at = now(), finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 FROM found WHERE d.ctid = found.location AND d.tableoid = found.part;
 
 -- Like requeue_record for a message from a broker, and like replay for an accepted message. The rows

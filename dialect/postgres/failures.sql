@@ -20,7 +20,7 @@
 -- name: dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, last_error, finished_at FROM inbox_stored
-    WHERE state = 'dead' AND finished_at <= now() - $4::bigint * interval '1 microsecond'
+    WHERE state = 'dead' AND NOT stripped AND finished_at <= now() - $4::bigint * interval '1 microsecond'
     ORDER BY finished_at DESC, seq DESC LIMIT $5::int
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at
@@ -31,28 +31,65 @@ UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= $5::int
 ORDER BY at DESC, 1;
 
--- Returns the last errors of inbox messages that have a failure record and are not processed. The
--- columns are those of dead_errors, with sequence number 0 and the actual times of the first and
--- last failure.
+-- Returns the last errors of inbox messages that are not processed, and have a failure record or an
+-- expired lease. The columns are those of dead_errors, with sequence number 0 and the actual times of
+-- the first and last failure. The rows are unordered, and a message can have two.
 --
 -- Arguments:
 --   $1  consumer, or '' for any
 --   $2  topic, or '' for any
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the last failure, in microseconds
---   $5  maximum number of rows to examine
+--   $5  maximum number of rows to examine, applied separately to failure records and expired leases
 -- name: failing_errors
-WITH looked AS MATERIALIZED (
+WITH failing AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= now() - $4::bigint * interval '1 microsecond' ORDER BY last_failed_at DESC LIMIT $5::int
+), expired AS MATERIALIZED (
+    SELECT {owner s.consumer} AS consumer, s.topic, s.message_id, {reported_error} AS last_error, s.first_expired_at, s.last_expired_at
+    FROM inbox_stored AS s WHERE s.expired_leases IS NOT NULL ORDER BY s.seq DESC LIMIT $5::int
 )
-SELECT 0::bigint, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM least(o.first_failed_at, o.last_failed_at)) * 1000000)::bigint, (extract(epoch FROM o.last_failed_at) * 1000000)::bigint AS at
-FROM looked AS o
+SELECT 0::bigint, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM least(o.first_failed_at, o.last_failed_at)) * 1000000)::bigint, (extract(epoch FROM o.last_failed_at) * 1000000)::bigint
+FROM (SELECT * FROM failing
+      UNION ALL
+      SELECT * FROM expired WHERE last_error IS NOT NULL AND last_expired_at <= now() - $4::bigint * interval '1 microsecond') AS o
 WHERE ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text) AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
 UNION ALL
-SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= $5::int
-ORDER BY at DESC, 1;
+SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= $5::int OR (SELECT count(*) FROM expired) >= $5::int;
+
+-- The error to report for the row s, whose lease has expired. The text is that of delivery.ExpiredLeasesError.
+-- part: reported_error
+CASE WHEN {only_waited s} THEN 'the lease expired before the delivery finished; the process may have crashed (expired leases: ' || s.expired_leases || ')'
+     ELSE s.last_error END
+
+-- Whether the row {1} holds a broker's message that has never failed.
+-- part: only_waited
+({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
+
+-- Returns the sequence number and the number of expired leases of each given row that has had any.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: expired_leases
+SELECT seq, expired_leases FROM inbox_stored
+WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND expired_leases IS NOT NULL;
+
+-- Counts an expired lease, stores an error, ends the new lease and makes the row due after "delay"
+-- microseconds. Only rows whose lease token is still current are affected. As after a nack, the row's
+-- failure count grows, but no attempt is counted. A message that has only waited gets neither an error
+-- nor a failure.
+--
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
+-- name: back_off
+WITH g AS MATERIALIZED (
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, error text)
+)
+UPDATE inbox_stored AS o
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.error END,
+    due_at = now() + g.delay * interval '1 microsecond', rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END,
+    expired_leases = coalesce(o.expired_leases, 0) + 1, first_expired_at = coalesce(o.first_expired_at, now()), last_expired_at = now()
+FROM g
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token;
 
 -- Returns the last errors of outbox messages that failed to publish and are dead or retrying.
 --
@@ -73,11 +110,11 @@ ORDER BY at DESC, 1;
 -- rows was reached, and false for the other limits.
 --
 -- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
--- attempted. Only such rows have the errors of outbox_errors.sql.
+-- attempted. Only such rows can have an outage error.
 -- name: refused
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since, attempt FROM outbox_messages
-    WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4::int
+    WHERE state = 'dead' AND finished_at IS NOT NULL ORDER BY finished_at DESC, seq DESC LIMIT $4::int
 ), free AS MATERIALIZED (
     SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since, attempt FROM outbox_messages
     WHERE state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $4::int

@@ -23,7 +23,8 @@ WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 ), handled AS (
     UPDATE inbox_stored AS o
-    SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+        expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
     FROM g
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
     RETURNING o.seq, o.consumer, o.message_id
@@ -53,7 +54,8 @@ WHERE concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], 
 -- part: fence_one
 WITH handled AS (
     UPDATE inbox_stored
-    SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+        expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
     WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id
 ), settled AS (
@@ -71,7 +73,8 @@ SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled
 -- name: fence_bury
 WITH buried AS (
     UPDATE inbox_stored
-    SET state = 'dead', finished_at = now(), last_error = $3::text, rejections = $4::int, lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    SET state = 'dead', finished_at = now(), last_error = $3::text, rejections = $4::int, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+        expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
     WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id
 ), forgotten AS (

@@ -38,24 +38,6 @@ SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
        CASE WHEN set_config('lock_timeout', before, true) IS NOT NULL THEN current_schemas(false)::text END
 FROM bound;
 
--- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
--- there is none. If two rows match, a row that is not leased is preferred, because the handler of a
--- leased row may still fail.
---
--- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
---
--- The library runs this lookup when the begin statement could neither insert the inbox row nor see
--- the conflicting row. That happens if the conflicting row was committed while begin waited for it,
--- or if it has the same idempotency key but a different message ID.
--- name: find
-SELECT state::text FROM (
-    SELECT state FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
-    UNION ALL
-    SELECT state FROM {row_by_key m.consumer = $1 AND m.tenant_id = $3 AND m.idempotency_key BETWEEN $4 AND $4}
-) AS found
-ORDER BY state = 'l'
-LIMIT 1;
-
 -- Returns the state and message ID of the inbox row that has the given message ID or idempotency
 -- key. If two rows match, a row that is not leased is preferred. The returned ID tells the caller
 -- which earlier message the given one duplicates.

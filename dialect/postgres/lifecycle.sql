@@ -63,7 +63,10 @@ FOR UPDATE;
 UPDATE inbox_stored
 SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key = $5::text, metadata = $6::text,
     last_error = $7::text, rejections = $8::int, due_at = now() + $9::bigint * interval '1 microsecond',
-    finished_at = CASE WHEN $3::text = 'dead' THEN now() END, lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    finished_at = CASE WHEN $3::text = 'dead' THEN now() END, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    expired_leases = CASE WHEN $3::text <> 'dead' THEN expired_leases END,
+    first_expired_at = CASE WHEN $3::text <> 'dead' THEN first_expired_at END,
+    last_expired_at = CASE WHEN $3::text <> 'dead' THEN last_expired_at END
 WHERE seq = $1::bigint;
 
 -- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
@@ -145,13 +148,13 @@ WHERE o.consumer = $1::text AND o.message_id = $2::text AND ($8::boolean OR o.pa
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored WHERE consumer = $1::text AND message_id >= $2::text AND message_id < $3::text;
 
--- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
--- It runs in the transaction of an intake.
+-- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed
+-- or canceled. It runs in the transaction of an intake.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM {stored_by_id s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text}
-WHERE state <> 'processed';
+WHERE state NOT IN ('processed', 'canceled');
 
 -- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
 -- It runs in the transaction of an intake.

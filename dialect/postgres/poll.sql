@@ -13,9 +13,6 @@ WHERE (SELECT o.due_at FROM inbox_stored AS o
        WHERE o.consumer = g.queue AND o.state = 'leased' AND o.ordering_key IS NULL
        ORDER BY o.lease_until, o.seq LIMIT 1) < now()
 
--- Without an index on their due time, a queue with 100 rows that have an ordering key is always
--- returned.
---
 -- Returns the positions, counted from 1, of the queues in which a claim may find rows. It must
 -- include every queue in which claim_marked of stored.sql would find one. Including other queues
 -- costs only a needless claim.

@@ -3,8 +3,8 @@
 -- the queue name.
 --
 -- The statements mirror those in outbox.sql, which explains their design. The stored states are
--- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
--- 'dead'.
+-- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed',
+-- 'canceled' and 'dead'.
 
 -- Reserves and returns sequence numbers. This keeps the numbers in the caller's order when the
 -- library splits a large list of messages across several INSERT statements.
@@ -22,7 +22,7 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 's
 -- Stores messages for a consumer to handle later. Each gets a deduplication record in
 -- inbox_messages (its inbox row) and a row in inbox_stored. It skips each message whose ID or
 -- idempotency key already has an inbox row, or whose ID is in the consumer's retry queue. A message
--- that is not skipped replaces any processed row with its ID in inbox_stored. If its ID has a dead
+-- that is not skipped replaces any processed or canceled row with its ID. If its ID has a dead
 -- row, it gets only the inbox row, and the library decides whether it replaces that row. Returns one
 -- row: a JSON array with [seq, '', id, due] for each accepted message (NULL if there are none), and
 -- the restored lock_timeout.
@@ -108,8 +108,9 @@ ON CONFLICT (consumer, message_id) DO UPDATE
     SET seq = excluded.seq, topic = excluded.topic, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
         ordering_key = excluded.ordering_key, payload = excluded.payload, metadata = excluded.metadata,
         content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
-        due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL
-    WHERE o.state = 'processed'
+        due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL,
+        erased_at = NULL, stripped = false
+    WHERE o.state IN ('processed', 'canceled')
     RETURNING o.seq, o.message_id, o.due_at
 
 -- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
@@ -140,7 +141,7 @@ WHERE EXISTS (SELECT FROM old) AND m.ctid = o.place AND m.tableoid = o.part;
 -- For each message that append_binary skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
--- a dead one, the result has sequence number 0 and no payload.
+-- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
 -- ordering key, payload, metadata, content type, source, occurrence time and due time.
@@ -167,7 +168,8 @@ CROSS JOIN LATERAL (
     ) AS either
     ORDER BY rank LIMIT 1
 ) AS found
-LEFT JOIN LATERAL (SELECT * FROM {stored_by_id s.consumer = found.consumer AND s.message_id BETWEEN found.message_id AND found.message_id}) AS o ON o.state <> 'dead';
+LEFT JOIN LATERAL (SELECT * FROM {stored_by_id s.consumer = found.consumer AND s.message_id BETWEEN found.message_id AND found.message_id}) AS o
+    ON o.state <> 'dead' AND o.erased_at IS NULL AND NOT o.stripped;
 
 -- Sets the planner options for the claim that follows in the same transaction.
 -- name: before_claim
@@ -226,12 +228,11 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --   $12  topic, or '' for any
 --   $13  the mark, or -2^63 for none
 --
--- The optional column lease_expired follows the row's other columns. If the claim has taken over an
+-- The column lease_expired follows the row's other columns. If the claim has taken over an
 -- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
 -- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 --
--- A dialect can define claim_bounded instead, which has neither $13 nor the last column. Dialects
--- written for earlier releases may define claim, which takes $1 to $9 and the queue name.
+-- MySQL and SQLite have claim_bounded instead, which has neither $13 nor the last column.
 -- name: claim_marked
 WITH RECURSIVE keys AS (
     SELECT first.*, 1 AS passed, 0 AS found_before

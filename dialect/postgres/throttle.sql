@@ -1,5 +1,5 @@
--- The claims of package router/throttle, for PostgreSQL. They need migrations/optional/throttle.sql and
--- the indexes of migration 5. Times are microseconds since the Unix epoch.
+-- The claims of package router/throttle, for PostgreSQL. They need migrations/optional/throttle.sql.
+-- Times are microseconds since the Unix epoch.
 
 -- Reports whether the tables exist, and the indexes are valid on every partition; see has_indexes in planner.sql.
 -- name: installed
@@ -72,7 +72,7 @@ DELETE FROM inbox_stored_rates WHERE consumer = $1::text AND tenant_id = ANY (AR
 --
 -- A mark is a due time and a sequence number. A statement NAME_marked skips the rows before its marks, and with
 -- them the index entries that an old snapshot retains; see router/throttle/marks.go. The due time 0 skips nothing.
--- A dialect can define tenants, newest, oldest and heads instead, which neither take nor return marks.
+-- MySQL and SQLite have tenants, newest, oldest and heads instead, which neither take nor return marks.
 
 -- part: at
 ('epoch'::timestamptz + {1}::bigint * interval '1 microsecond')

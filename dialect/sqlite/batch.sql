@@ -19,22 +19,6 @@ ORDER BY value ->> 'n'
 ON CONFLICT DO NOTHING
 RETURNING json_array(message_id), '';
 
--- For each message that begin_batch skipped, looks up the inbox row with the same message ID or
--- idempotency key. If two rows match, a row that is not leased is preferred. Returns the message's
--- position n and the row's state. The state is NULL if the row no longer exists.
---
--- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
--- name: find_batch
-SELECT g.value ->> 'n', (
-    SELECT state FROM (
-        SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = g.value ->> 'id'
-        UNION ALL
-        SELECT state FROM inbox_messages WHERE consumer = ?1 AND tenant_id = g.value ->> 'tenant' AND idempotency_key = g.value ->> 'key'
-    )
-    ORDER BY state = 'l'
-    LIMIT 1)
-FROM json_each(?2) AS g;
-
 -- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
 -- also identifies the original of each duplicate. Returns n, the row's state and the row's message
 -- ID for each message. The state is NULL if the row no longer exists.

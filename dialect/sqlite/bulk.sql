@@ -42,7 +42,8 @@ DELETE FROM inbox_stored AS o WHERE {seq o} IN (SELECT {copy} FROM {records});
 -- name: bury_records
 UPDATE inbox_stored AS o
 SET consumer = {owner o.consumer}, state = 'dead', metadata = coalesce(g.value ->> 'metadata', o.metadata), last_error = coalesce(nullif(o.last_error, ''), ?2),
-    due_at = {now}, finished_at = {now}, lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    due_at = {now}, finished_at = {now}, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 FROM {elements ?1} AS g
 WHERE {seq o} = g.value ->> 'seq';
 

@@ -20,7 +20,7 @@
 -- name: dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, last_error, finished_at FROM inbox_stored
-    WHERE {selective state = 'dead'} AND state IN ('processed', 'dead') AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
+    WHERE {selective state = 'dead'} AND stripped = 0 AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
     ORDER BY finished_at DESC, seq DESC LIMIT ?5
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, o.finished_at, o.finished_at AS at
@@ -31,28 +31,58 @@ UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
 ORDER BY at DESC, 1;
 
--- Returns the last errors of inbox messages that have a failure record and are not processed. The
--- columns are those of dead_errors, with sequence number 0 and the actual times of the first and
--- last failure.
+-- Returns the last errors of inbox messages that are not processed, and have a failure record or an
+-- expired lease. The columns are those of dead_errors, with sequence number 0 and the actual times of
+-- the first and last failure. The rows are unordered, and a message can have two.
 --
 -- Arguments:
 --   ?1  consumer, or '' for any
 --   ?2  topic, or '' for any
 --   ?3  substring of the last error, or '' for any
 --   ?4  minimum time since the last failure, in microseconds
---   ?5  maximum number of rows to examine
+--   ?5  maximum number of rows to examine, applied separately to failure records and expired leases
 -- name: failing_errors
-WITH looked AS MATERIALIZED (
+WITH failing AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
-    WHERE last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4 ORDER BY last_failed_at DESC LIMIT ?5
+    WHERE last_failed_at <= {now} - ?4 ORDER BY last_failed_at DESC LIMIT ?5
+), expired AS MATERIALIZED (
+    SELECT {owner s.consumer} AS consumer, s.topic, s.message_id, {reported_error} AS last_error, s.first_expired_at, s.last_expired_at
+    FROM inbox_stored AS s INDEXED BY inbox_stored_lapsed WHERE s.expired_leases IS NOT NULL ORDER BY s.seq DESC LIMIT ?5
 )
-SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, min(o.first_failed_at, o.last_failed_at), o.last_failed_at AS at
-FROM looked AS o
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, min(o.first_failed_at, o.last_failed_at), o.last_failed_at
+FROM (SELECT * FROM failing UNION ALL SELECT * FROM expired WHERE last_error IS NOT NULL AND last_expired_at <= {now} - ?4) AS o
 WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p')
 UNION ALL
-SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
-ORDER BY at DESC, 1;
+SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= ?5 OR (SELECT count(*) FROM expired) >= ?5;
+
+-- The error to report for the row s, whose lease has expired. The text is that of delivery.ExpiredLeasesError.
+-- part: reported_error
+CASE WHEN {only_waited s} THEN 'the lease expired before the delivery finished; the process may have crashed (expired leases: ' || s.expired_leases || ')'
+     ELSE s.last_error END
+
+-- Whether the row {1} holds a broker's message that has never failed.
+-- part: only_waited
+({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
+
+-- Returns the sequence number and the number of expired leases of each given row that has had any.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: expired_leases
+SELECT seq, expired_leases FROM inbox_stored AS o WHERE {listed ?1} AND expired_leases IS NOT NULL;
+
+-- Counts an expired lease, stores an error, ends the new lease and makes the row due after "delay"
+-- microseconds. Only rows whose lease token is still current are affected. As after a nack, the row's
+-- failure count grows, but no attempt is counted. A message that has only waited gets neither an error
+-- nor a failure.
+--
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, error}.
+-- name: back_off
+UPDATE inbox_stored AS o
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.value ->> 'error' END,
+    due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END,
+    expired_leases = coalesce(o.expired_leases, 0) + 1, first_expired_at = coalesce(o.first_expired_at, {now}), last_expired_at = {now}
+{from_leases};
 
 -- Returns the last errors of outbox messages that failed to publish and are dead or retrying.
 --
@@ -73,11 +103,11 @@ ORDER BY at DESC, 1;
 -- rows was reached, and false for the other limits.
 --
 -- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
--- attempted. Only such rows have the errors of outbox_errors.sql.
+-- attempted. Only such rows can have an outage error.
 -- name: refused
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since, attempt FROM outbox_messages
-    WHERE state = 'dead' AND state IN ('forwarded', 'dead') ORDER BY finished_at DESC, seq DESC LIMIT ?4
+    WHERE state = 'dead' AND finished_at IS NOT NULL ORDER BY finished_at DESC, seq DESC LIMIT ?4
 ), free AS MATERIALIZED (
     SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since, attempt FROM outbox_messages AS o
     WHERE {by_index o} AND state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT ?4

@@ -13,7 +13,8 @@
 -- name: fence
 UPDATE inbox_stored AS o
 SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
-    lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 {from_leases}
 RETURNING seq;
 
@@ -37,7 +38,8 @@ RETURNING message_id;
 -- name: fence_bury
 UPDATE inbox_stored
 SET state = 'dead', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
-    lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
 RETURNING seq;
 

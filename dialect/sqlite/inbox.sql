@@ -23,23 +23,6 @@ SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL
 ON CONFLICT DO NOTHING
 RETURNING 'fresh', '';
 
--- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
--- there is none. If two rows match, a row that is not leased is preferred, because the handler of a
--- leased row may still fail.
---
--- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, ?4 idempotency key or NULL.
---
--- The library runs this lookup when the begin statement could not insert the inbox row because of a
--- conflict.
--- name: find
-SELECT state FROM (
-    SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
-    UNION ALL
-    SELECT state FROM inbox_messages WHERE consumer = ?1 AND tenant_id = ?3 AND idempotency_key = ?4
-)
-ORDER BY state = 'l'
-LIMIT 1;
-
 -- Returns the state and message ID of the inbox row that has the given message ID or idempotency
 -- key. If two rows match, a row that is not leased is preferred. The returned ID tells the caller
 -- which earlier message the given one duplicates.

@@ -47,7 +47,10 @@ WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_
 -- name: update_record
 UPDATE inbox_stored
 SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = ?6, last_error = ?7, rejections = ?8, due_at = {now} + ?9,
-    finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    expired_leases = CASE WHEN ?3 <> 'dead' THEN expired_leases END,
+    first_expired_at = CASE WHEN ?3 <> 'dead' THEN first_expired_at END,
+    last_expired_at = CASE WHEN ?3 <> 'dead' THEN last_expired_at END
 WHERE seq = ?1;
 
 -- Moves a dead message to the end of the queue ?1 and makes it due immediately, with its attempt
@@ -128,12 +131,12 @@ WHERE o.consumer = ?1 AND o.message_id = ?2 AND (?8 OR o.payload <> ?4) AND NOT 
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored WHERE {selective consumer = ?1} AND message_id >= ?2 AND message_id < ?3;
 
--- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
--- It runs in the transaction of an intake.
+-- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed
+-- or canceled. It runs in the transaction of an intake.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
 -- name: find_unprocessed
-SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state <> 'processed';
+SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state NOT IN ('processed', 'canceled');
 
 -- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
 -- It runs in the transaction of an intake.

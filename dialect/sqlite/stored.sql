@@ -3,8 +3,8 @@
 -- the queue name.
 --
 -- The statements mirror those in outbox.sql, which explains their design. The stored states are
--- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
--- 'dead'.
+-- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed',
+-- 'canceled' and 'dead'.
 
 -- Inserts the inbox rows of messages that are being accepted, and returns their message IDs. It
 -- skips each message whose ID or idempotency key already has an inbox row, or whose ID is in the
@@ -48,13 +48,14 @@ FROM json_each(?2) AS g
 CROSS JOIN inbox_messages AS m ON m.consumer = ?3 AND {selective m.message_id = g.value ->> 'id'} AND m.state = 'a'
 WHERE ?1 IS NOT NULL
   AND NOT EXISTS (SELECT 1 FROM inbox_stored AS o
-                  WHERE o.consumer = ?3 AND o.message_id = g.value ->> 'id' AND o.state <> 'processed')
+                  WHERE o.consumer = ?3 AND o.message_id = g.value ->> 'id' AND o.state NOT IN ('processed', 'canceled'))
 ORDER BY g.key
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET seq = excluded.seq, topic = excluded.topic, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
     ordering_key = excluded.ordering_key, payload = excluded.payload, metadata = excluded.metadata,
     content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
-    due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL
+    due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL,
+    erased_at = NULL, stripped = 0
 RETURNING json_array(json_array(seq, '', message_id, due_at)), '';
 
 -- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
@@ -76,7 +77,7 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
 -- For each message that append_binary skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
--- a dead one, the result has sequence number 0 and no payload.
+-- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
 -- ordering key, payload, metadata, content type, source, occurrence time and due time.
@@ -93,7 +94,8 @@ CROSS JOIN inbox_messages AS m ON {selective m.consumer = ?2} AND m.message_id =
     (SELECT i.message_id FROM inbox_messages AS i
      WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'))
 LEFT JOIN inbox_stored AS o ON {seq o} = (
-    SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = ?2 AND s.message_id = m.message_id AND s.state <> 'dead')
+    SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = ?2 AND s.message_id = m.message_id
+      AND s.state <> 'dead' AND s.erased_at IS NULL AND NOT s.stripped)
 UNION ALL
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
@@ -152,7 +154,7 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 --   ?11  queue name
 --   ?12  topic, or '' for any
 --
--- The optional column lease_expired follows the row's other columns. If the claim has taken over an
+-- The column lease_expired follows the row's other columns. If the claim has taken over an
 -- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
 -- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 --

@@ -395,10 +395,6 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 	queries, err := s.work.Dialect().Load("retry.sql")
 	require.NoError(t, err)
 
-	if len(queries) == 0 { // the first release has no retry queue
-		return
-	}
-
 	key := hostileKey("lookup")
 	_, _, err = inboxtest.Protocol(s).Postpone(t.Context(), delivery.Postponed{
 		Key:         key,

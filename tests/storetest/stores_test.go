@@ -15,7 +15,6 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
@@ -259,34 +258,8 @@ var suites = slices.DeleteFunc(slices.Clone(databases), func(d database) bool {
 	return d.rare && os.Getenv("WATERMILL_INBOX_FULL") == ""
 })
 
-// firstRelease returns a custom dialect copied from the first release. The stores must pass its statements their
-// original arguments, and skip features for which it has no statements.
-func firstRelease(d dialect.Dialect, directory string) dialect.Dialect {
-	return dialect.Dialect{
-		Name:       d.Name,
-		SQL:        testdata.ReleasedSQL("first_release", directory),
-		Migrations: d.Migrations,
-		Classify:   d.Classify,
-	}
-}
-
 // modes returns the configurations that differ in their statements or in how the driver sends them.
 func modes() (ways []database) {
-	ways = []database{
-		{
-			name:     "sqlite as in the first release",
-			driver:   "sqlite",
-			dialect:  firstRelease(dialect.SQLite, "sqlite"),
-			features: sqlite,
-		},
-		{
-			name:     "pgx as in the first release",
-			driver:   "pgx",
-			dialect:  firstRelease(dialect.Postgres, "postgres"),
-			features: postgres,
-		},
-	}
-
 	known := map[string]bool{}
 	for _, d := range databases {
 		mode := fmt.Sprint(d.driver, d.mode, d.binary, len(d.options), d.pooler, d.dialect.Names())

@@ -71,7 +71,7 @@ type IntakeStore interface {
 // WriteCount is the result of [IntakeStore.CountWrites].
 type WriteCount struct {
 	Writes int64
-	Known  bool // false if the database or the dialect does not count writes
+	Known  bool // false if the database does not count writes
 }
 
 // intakeMessages lists the messages that a delivery has passed to intakes.

@@ -138,8 +138,7 @@ type Failures interface {
 	// the consumer's retry queue. If the broker redelivers it and that delivery succeeds, the retry is skipped as a
 	// duplicate.
 	//
-	// Postpone returns [inbox.ErrInFlight] if the delivery has lost its lease, and [errors.ErrUnsupported] if the
-	// dialect has no retry.sql.
+	// Postpone returns [inbox.ErrInFlight] if the delivery has lost its lease.
 	Postpone(
 		ctx context.Context,
 		p delivery.Postponed,
