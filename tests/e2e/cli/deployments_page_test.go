@@ -26,11 +26,13 @@ import (
 // The tests in this file run the commands of docs/deployments.md.
 
 // pageScripts returns the shell code blocks of a section of the page.
-func pageScripts(t *testing.T, heading string) []string { return pageBlocks(t, heading, "sh") }
+func pageScripts(t *testing.T, heading string) []string {
+	return pageBlocks(t, "deployments.md", heading, "sh")
+}
 
-// pageBlocks returns a section's code blocks in the given language.
-func pageBlocks(t *testing.T, heading, language string) (blocks []string) {
-	page, err := os.ReadFile("../../../docs/deployments.md")
+// pageBlocks returns the code blocks in the given language from a section of a page.
+func pageBlocks(t *testing.T, file, heading, language string) (blocks []string) {
+	page, err := os.ReadFile("../../../docs/" + file)
 	require.NoError(t, err)
 
 	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
@@ -259,37 +261,4 @@ func TestStatsShowTheBacklogToAnAutoscaler(t *testing.T) {
 		d.succeed("inbox", "pause", "jobs", "--yes")
 		require.Equal(t, 4, backlog())
 	})
-}
-
-func TestAutoscalersQueryCountsUnfinishedMessages(t *testing.T) {
-	t.Parallel()
-
-	queries := pageBlocks(t, "Autoscaling and scale to zero", "sql")
-	require.Len(t, queries, 1)
-
-	d := newDeployment(t, dialect.Postgres)
-	d.succeed("migrate", "up")
-	backlog := func() (n int) {
-		require.NoError(t, d.db.QueryRow(queries[0]).Scan(&n))
-		return n
-	}
-	require.Zero(t, backlog())
-
-	d.addUnfinishedMessages()
-	require.Equal(t, 4, backlog())
-
-	for _, step := range []struct {
-		change string
-		want   int
-	}{
-		{`ordering_key = 'account-1'`, 4},
-		{`state = 'leased', lease_token = 'r', lease_owner = 'o', lease_until = now()`, 4},
-		{`ordering_key = NULL`, 4},
-		{`state = 'dead', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = 'failed', finished_at = now()`, 2},
-	} {
-		for _, table := range []string{"inbox_stored", "outbox_messages"} {
-			d.exec(`UPDATE ` + table + ` SET ` + step.change + ` WHERE message_id = 'due'`)
-		}
-		require.Equal(t, step.want, backlog(), step.change)
-	}
 }

@@ -18,7 +18,7 @@ import (
 func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/formats.md")
 	require.NoError(t, err)
-	statements := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
+	statements := regexp.MustCompile("(?s)```sql\n(INSERT .*?)```").FindAllStringSubmatch(string(text), -1)
 	require.Len(t, statements, 3) // the third is that of MySQL, which tests/e2e/mysql runs
 
 	for _, database := range fixture.Databases {

@@ -13,11 +13,9 @@ package cost_test
 import (
 	"context"
 	"database/sql"
-	"slices"
 	"testing"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 // small and large are the numbers of messages of each kind and owner.
@@ -96,8 +94,6 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 					r.run(t, c.name, func(f *fixture) { planAtEachSize(f, c, r) })
 				}
 			}
-
-			r.run(t, "without_indexes", withoutIndexes)
 		})
 	}
 }
@@ -156,21 +152,4 @@ func scan(ctx context.Context, f *fixture) {
 	f.transaction(ctx, func(ctx context.Context) {
 		must(must(backend.Of(f.work).StoreConn(ctx)).Exec(ctx, "/* test.sql scan */ SELECT 1 FROM inbox_stored WHERE attempt = 99"))
 	})
-}
-
-// withoutIndexes checks only the results of the operations, before migration 5.
-func withoutIndexes(f *fixture) {
-	const size = 4 * page
-	check(migrate.BackTo(f.t.Context(), f.db, f.dialect, 4))
-	f.reverted = true
-	f.meter.count = nil
-	f.meter.limits = nil
-	f.grow(history, size, neighbor, subject)
-	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { // these need migrations 6 to 8
-		return o.name == "heartbeat" || o.name == "expired leases" || o.name == "outbox: count unclassified errors"
-	}))
-	f.grow(backlog, size, neighbor, subject)
-	f.run(besideBacklog)
-	f.grow(garbage, size, neighbor, subject)
-	f.run(purgeSeries(page))
 }

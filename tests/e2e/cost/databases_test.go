@@ -56,10 +56,8 @@ var (
 )
 
 var tables = []string{
-	"inbox_messages", "inbox_stored", "inbox_failures", "inbox_stored_marks", "inbox_schema_attempts", "inbox_schema_activity", "inbox_schema_pauses",
-	"outbox_messages", "outbox_messages_marks", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers",
-	"outbox_messages_unclassified", "inbox_schema_reports", "outbox_messages_errors", "inbox_stored_expiries", "inbox_stored_overruns",
-	"inbox_schema_pause_ends",
+	"inbox_messages", "inbox_stored", "inbox_failures", "inbox_schema_attempts", "inbox_schema_activity", "inbox_schema_pauses",
+	"outbox_messages", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers", "inbox_stored_overruns",
 }
 
 func migrated(t *testing.T, db *sql.DB, d dialect.Dialect) *sql.DB {

@@ -19,13 +19,14 @@ var (
 // kind describes similar messages. Its strings are SQL expressions of the message's number i.
 type kind struct {
 	name        string
-	state       string // "open", "leased", "done" or "dead"
+	state       string // "open", "leased", "done", "canceled" or "dead"
 	due         string // seconds from now; also the finish time
 	leaseEnd    string // seconds from now
 	orderingKey string // KEY stands for a text that no other kind or owner uses
 	failed      bool   // has an error, a failure record and a recorded attempt
 	retryQueue  bool   // came from a broker, and has no inbox row
-	marked      bool   // is canceled
+	stripped    bool   // has no content in the inbox
+	incident    bool   // has an expired lease in the inbox, and a publish error in the outbox
 	reused      bool   // has a "reused-" ID
 	common      bool   // the neighbor has such messages too
 }
@@ -40,11 +41,13 @@ var (
 	// history has no message that a claim can take.
 	history = []kind{
 		{name: "processed", common: true, state: "done", due: past},
-		{name: "canceled", state: "done", due: past, marked: true},
+		{name: "canceled", state: "canceled", due: past},
+		{name: "stripped", state: "canceled", due: past, stripped: true},
+		{name: "stripped-erased", state: "done", due: past, stripped: true},
 		{name: "dead", common: true, state: "dead", due: past, failed: true},
 		{name: "reused", common: true, state: "dead", due: past, failed: true, reused: true},
 		{name: "running", state: "leased", due: past, leaseEnd: future, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
-		{name: "scheduled", state: "open", due: future},
+		{name: "scheduled", state: "open", due: future, incident: true},
 		{name: "scheduled-keyed", common: true, state: "open", due: future, orderingKey: "CONCAT(KEY, i)"},
 		{name: "retrying", common: true, state: "open", due: future, failed: true},
 		{name: "retrying-broker", common: true, state: "open", due: future, failed: true, retryQueue: true, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
@@ -61,7 +64,7 @@ var (
 	// garbage has only messages whose retention has expired.
 	garbage = []kind{
 		{name: "expired", state: "done", due: expired},
-		{name: "expired-canceled", state: "done", due: expired, marked: true},
+		{name: "expired-canceled", state: "canceled", due: expired},
 		{name: "expired-dead", state: "dead", due: expired, failed: true},
 	}
 )
@@ -94,7 +97,7 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 	consumer := quote(o.consumer)
 	topic := quote(o.topic)
 	due := f.time(k.due)
-	finished := k.state == "done" || k.state == "dead"
+	finished := k.state != "open" && k.state != "leased"
 
 	add := func(table string, columns map[string]string) {
 		var names, values []string
@@ -136,6 +139,22 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			row["rejections"] = "1"
 		}
 
+		if k.stripped && box.name == "inbox" {
+			row["stripped"] = "true"
+			row["erased_at"] = due
+		}
+
+		if k.incident && box.name == "inbox" {
+			row["expired_leases"] = "1"
+			row["first_expired_at"] = f.time(past)
+			row["last_expired_at"] = f.time(past)
+		}
+		if k.incident && box.name == "outbox" {
+			row["outage_error"] = "'unavailable'"
+			row["outage_since"] = f.time(past)
+			row["outage_seen_at"] = f.time(past)
+		}
+
 		last := f.lastSeq(box.table)
 		if f.name == mysql.name {
 			block := must(must(f.db.Exec("INSERT INTO " + box.table + "_numbers () VALUES ()")).LastInsertId())
@@ -148,16 +167,6 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 		if f.name == mysql.name && box.name == "outbox" {
 			f.exec("INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq " + added +
 				" UNION ALL SELECT CONCAT('k', 0x00, idempotency_key), seq " + added)
-		}
-
-		if k.marked && box.name == "outbox" && !f.reverted { // the purge sweeps counts as it sweeps marks
-			f.exec("INSERT INTO outbox_messages_unclassified (seq, failures) SELECT seq, 1 " + added)
-		}
-		if k.marked && box.name == "inbox" && !f.reverted {
-			f.exec("INSERT INTO inbox_stored_expiries SELECT seq, 1, finished_at, finished_at " + added)
-		}
-		if k.marked {
-			f.exec("INSERT INTO " + box.table + "_marks (seq, canceled_at) SELECT seq, finished_at " + added)
 		}
 
 		if k.failed {

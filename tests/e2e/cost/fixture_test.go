@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -22,7 +21,6 @@ import (
 
 // fixture is a database and the stores whose statements its meter measures.
 type fixture struct {
-	reverted  bool // the schema is at migration 4
 	throttled bool // see migrateThrottle
 
 	database
@@ -35,8 +33,8 @@ type fixture struct {
 	out    *outboxstore.Store
 	queues *queueapi.SQL // claims from inbox_stored, as a subscriber does
 
-	features   map[string]*optional.Feature // by file
-	filled     map[string]int               // the number of messages, by ID prefix
+	runners    map[string]*sqlrun.Runner // by file
+	filled     map[string]int            // the number of messages, by ID prefix
 	ids        int
 	statements []string // the labels of the dialect
 
@@ -44,7 +42,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, d database) *fixture {
-	f := &fixture{database: d, t: t, dsn: d.create(t), features: map[string]*optional.Feature{}, filled: map[string]int{}}
+	f := &fixture{database: d, t: t, dsn: d.create(t), runners: map[string]*sqlrun.Runner{}, filled: map[string]int{}}
 	db, count := d.open(t, f.dsn)
 	withLabels, statements := labeled(d.dialect)
 	f.db = db
@@ -109,16 +107,12 @@ func (f *fixture) exec(query string) {
 // has it. It is for statements that are impractical to reach through the stores.
 func (f *fixture) statement(ctx context.Context, statement string, args ...any) {
 	file, name, _ := strings.Cut(statement, " ")
-	if f.features[file] == nil {
-		f.features[file] = optional.New(f.work, file)
+	if f.runners[file] == nil {
+		f.runners[file] = sqlrun.New(f.work, file)
 	}
 
-	check(f.features[file].Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		if !tx.Has(name) {
-			return nil
-		}
-		return tx.Each(ctx, name, args, func(sqlrun.Scan) error { return nil })
-	}))
+	db := f.runners[file]
+	check(db.Do(ctx, func(ctx context.Context) error { return db.Run(ctx, db.FirstAvailable(name), args...) }))
 }
 
 // transaction runs fn as the application or a handler would, without the library's planner settings.

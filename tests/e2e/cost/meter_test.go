@@ -13,7 +13,6 @@ import (
 	"testing/fstest"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -161,7 +160,7 @@ func (c *meteredConn) prepare(query string, args []any) (string, []any) {
 		c.next("privilege check")
 	}
 
-	limits := c.meter.limits[strings.TrimSuffix(c.current, sqlrun.IndexedSuffix)]
+	limits := c.meter.limits[c.current]
 	if limits == nil {
 		return query, args
 	}

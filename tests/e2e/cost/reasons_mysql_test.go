@@ -3,15 +3,15 @@ package cost_test
 // mysqlReasons adds to commonReasons for MySQL and MariaDB.
 var mysqlReasons = map[string]string{
 	// TestC3_C7_ClaimsReadFewRowsBesideBacklogs in ../mysql measures these statements without running rows.
-	"outbox.sql claim_bounded":                                    mysqlReadsLeases,
-	"outbox.sql claim_due_keys":                                   mysqlReadsLeases,
-	"stored.sql claim_bounded":                                    mysqlReadsLeases,
-	"stored.sql claim_due_keys":                                   mysqlReadsLeases,
-	"outbox.sql claim_topics_indexed [outbox: claim one topic]":   mysqlReadsLeases,
-	"outbox.sql claimable_keys_indexed [outbox: claim one topic]": mysqlReadsLeases,
+	"outbox.sql claim_bounded":                            mysqlReadsLeases,
+	"outbox.sql claim_due_keys":                           mysqlReadsLeases,
+	"stored.sql claim_bounded":                            mysqlReadsLeases,
+	"stored.sql claim_due_keys":                           mysqlReadsLeases,
+	"outbox.sql claim_topics [outbox: claim one topic]":   mysqlReadsLeases,
+	"outbox.sql claimable_keys [outbox: claim one topic]": mysqlReadsLeases,
 
 	"lifecycle.sql count_by_topic": "only the metadata shows whether a message came from a broker, so it passes the consumer's other dead messages",
-	"lifecycle.sql list_copies":    "only the metadata marks a copy, so it reads the dead rows and the retry queues, once per series of purges",
+	"purge.sql copies":             "only the metadata marks a copy, so it reads the dead rows and the retry queues, once per series of purges",
 
 	"retry.sql topic_head [inbox: check an ordered topic]": mysqlPassesTopics,
 	"retry.sql merge_keys":                                 mysqlPassesTopics,

@@ -2,19 +2,19 @@ package cost_test
 
 // sqliteReasons adds to commonReasons for SQLite.
 var sqliteReasons = map[string]string{
-	"outbox.sql claim_bounded_indexed":  keysOrDueRows,
-	"outbox.sql claimable_keys_indexed": keysOrDueRows,
-	"stored.sql claim_bounded_indexed":  keysOrDueRows,
+	"outbox.sql claim_bounded":  keysOrDueRows,
+	"outbox.sql claimable_keys": keysOrDueRows,
+	"stored.sql claim_bounded":  keysOrDueRows,
 
-	"outbox.sql claim_topics_indexed [backlog, outbox: claim one topic]":            passesExpired,
-	"outbox.sql claim_topics_indexed [backlog, outbox: claim beside paused topics]": passesExpired,
-	"outbox.sql list_indexed [outbox: list running]":                                sortsRunning,
-	"outbox.sql list_indexed [backlog, outbox: list running]":                       sortsRunning,
+	"outbox.sql claim_topics [backlog, outbox: claim one topic]":            passesExpired,
+	"outbox.sql claim_topics [backlog, outbox: claim beside paused topics]": passesExpired,
+	"outbox.sql list [outbox: list running]":                                sortsRunning,
+	"outbox.sql list [backlog, outbox: list running]":                       sortsRunning,
 
 	"retry.sql topic_head [inbox: check an ordered topic]": passesOtherTopics,
 	"retry.sql merge_keys":                                 passesOtherTopics,
 
-	"lifecycle.sql count_by_topic_indexed": "it passes the consumer's dead messages that did not come from a broker",
+	"lifecycle.sql count_by_topic": "it passes the consumer's dead messages that did not come from a broker",
 }
 
 const keysOrDueRows = "an UPDATE that leases no row cannot return a scan position, so a claim that is not full reads " +

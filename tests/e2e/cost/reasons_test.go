@@ -19,25 +19,6 @@ var commonReasons = map[string]string{
 		"so for a consumer with 1,000 or more, the list also reads the newer records of other consumers",
 }
 
-// replacements maps a statement to the one that the stores run instead, if the dialect has it. The
-// replaced statement remains for custom dialects or for tables without a migration, and is not
-// measured. That also applies to each statement NAME that has a variant NAME_indexed.
-var replacements = map[string]string{
-	"inbox.sql find":            "inbox.sql find_first",
-	"batch.sql find_batch":      "batch.sql find_batch_first",
-	"inbox.sql before_purge":    "purge.sql delete_inbox",
-	"inbox.sql purge":           "purge.sql delete_inbox",
-	"inbox.sql purge_stored":    "purge.sql delete_stored",
-	"inbox_cancel.sql expired":  "purge.sql lock_stored",
-	"dead.sql purge_failures":   "purge.sql delete_failures",
-	"dead.sql purge_rest":       "purge.sql delete_related",
-	"retry.sql purge_waiting":   "purge.sql delete_retries",
-	"lifecycle.sql list_copies": "purge.sql copies",
-	"outbox.sql purge":          "purge.sql delete_outbox",
-	"attempts.sql purge":        "purge.sql delete_attempts",
-	"activity.sql purge":        "purge.sql delete_counts",
-}
-
 // loweredLimit replaces the values in limits.
 const loweredLimit = 20
 
@@ -48,7 +29,7 @@ const (
 
 // limits lists the constants that limit the rows that a statement examines, as arguments or in its
 // SQL. The test's tables are too small to reach them, so the meter lowers them. The statement then
-// fails like any other if the limit does not stop its scan. An entry also applies to NAME_indexed.
+// fails like any other if the limit does not stop its scan.
 var limits = map[string][]int{
 	"outbox.sql claim_marked":          {keysPerClaim},
 	"outbox.sql claim_bounded":         {keysPerClaim},

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 var printCosts = flag.Bool("costs", false, "log the cost of every statement")
@@ -112,8 +110,7 @@ func (r *report) problems() (lines []string) {
 	if r.unfinished == 0 {
 		_, statements := labeled(r.dialect)
 		for _, statement := range statements {
-			runs := func(name string) bool { return r.measured[name] || r.measured[name+sqlrun.IndexedSuffix] }
-			if !runs(statement) && !runs(replacements[statement]) && !hasReason(statement) {
+			if !r.measured[statement] && !hasReason(statement) {
 				lines = append(lines, statement+": no operation runs it; add an operation or a reason")
 			}
 		}

@@ -171,7 +171,6 @@ func (d database) messageColumns(r row) columnValues {
 		"message_id":      r.id,
 		"tenant_id":       r.tenant,
 		"idempotency_key": nullUnless(r.key != "", r.key),
-		"lease_token":     nullUnless(r.leased(), "token"),
 		"lease_until":     nullUnless(r.leased(), d.time(r.until)),
 	}
 }
@@ -180,6 +179,7 @@ func (d database) recordRows(r row) []columnValues {
 	record := d.messageColumns(r)
 	record["consumer"] = r.queue
 	record["state"] = r.state
+	record["receipt"] = nullUnless(r.leased(), "token")
 	record["recorded_at"] = d.time(r.at)
 
 	if d.Engine != "mariadb" || r.key == "" {
@@ -208,6 +208,7 @@ func (d database) queueRow(r row) columnValues {
 		"rejections":   r.failures,
 		"due_at":       d.time(r.at),
 		"lease_owner":  nullUnless(r.leased(), "owner"),
+		"lease_token":  nullUnless(r.leased(), "token"),
 		"last_error":   nullUnless(r.state == "dead" || r.failures > 0, "failed"),
 		"finished_at":  nullUnless(r.finished(), d.time(r.at)),
 	})
