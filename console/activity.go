@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
@@ -10,7 +9,7 @@ import (
 )
 
 // Activity is the number of processed, failed and dead messages per minute or hour, which services record in a
-// table, inbox_schema_activity (migration 3). This file reads and caches it for the totals and bar charts of the
+// table, inbox_schema_activity. This file reads and caches it for the totals and bar charts of the
 // overview.
 
 // activityRange is a time range that the overview offers.
@@ -61,9 +60,9 @@ func newActivityRow(s activity.Series) activityRow {
 // activityView holds the activity of all rows of the overview. The counts cover the last hour or 24
 // hours, summed over all replicas.
 type activityView struct {
-	Range           activityRange
-	Ranges          []activityRange
-	Missing, Unread bool // Missing: the activity table is unavailable. Unread: the query failed or timed out.
+	Range  activityRange
+	Ranges []activityRange
+	Unread bool // the query failed or timed out.
 
 	byName map[string]activityRow // the rows of both boxes, under the names that activity.CountsTable.Read returns
 	readAt time.Time              // when the view was read, for the cache
@@ -85,8 +84,7 @@ func newActivityCache() *activityCache {
 }
 
 // readView returns the activity of the inbox and the outbox of owner in the range r. If the cached view has expired, it
-// queries the database and caches the result. A missing table is not an error, but sets Missing. The caller fills in
-// Range, Ranges and Unread.
+// queries the database and caches the result. The caller fills in Range, Ranges and Unread.
 //
 // The semaphore is a channel instead of a mutex, so that a request can time out while it waits for another
 // request's query.
@@ -105,16 +103,12 @@ func (c *activityCache) readView(ctx context.Context, r activityRange, owner *co
 
 	v := activityView{byName: map[string]activityRow{}, readAt: time.Now()}
 	err := owner.eachBox(ctx, func(ctx context.Context, b *box) error {
-		if v.Missing { // the previous box has found that the table is unavailable
-			return nil
-		}
 		if c.tables[b] == nil {
 			c.tables[b] = activity.NewCountsTable(b.unitOfWork)
 		}
 
 		seriesByName, err := c.tables[b].Read(ctx, storage.Box(b.name), r.span)
-		v.Missing = errors.Is(err, errors.ErrUnsupported)
-		if err != nil && !v.Missing {
+		if err != nil {
 			return err
 		}
 

@@ -2,15 +2,14 @@ package console
 
 import (
 	"context"
-	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // attemptsView is the section of the message page that lists the errors of the last attempts.
 type attemptsView struct {
-	List            []attemptView
-	Missing, Unread bool // Missing: the table of attempt errors is unavailable. Unread: the query failed or timed out.
+	List   []attemptView
+	Unread bool // the query failed or timed out.
 }
 
 // attemptView is one attempt in that section.
@@ -36,18 +35,16 @@ func (c *console) readAttempts(ctx context.Context, b *box, d messageDetail) ([]
 // newAttemptsView returns the section for list and err, the results of readAttempts. It returns nil if there is nothing
 // to show. A failed read does not fail the page: the section reports it, and a database error is also logged.
 func (c *console) newAttemptsView(ctx context.Context, d messageDetail, list []inbox.Attempt, err error) *attemptsView {
-	// If the message has never failed, an unreadable table hides nothing, so err is not reported.
+	// If the message has never failed, a failed read hides nothing, so err is not reported.
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {
 		return nil
 	}
 
-	missing := errors.Is(err, errors.ErrUnsupported)
-	unread := err != nil && !missing
-	if unread {
+	if err != nil {
 		c.logQueryError(ctx, err)
 	}
 
-	view := &attemptsView{Missing: missing, Unread: unread}
+	view := &attemptsView{Unread: err != nil}
 	for _, attempt := range list {
 		hasLastError := d.LastError != "" && attempt.Error == d.LastError
 		view.List = append(view.List, attemptView{Attempt: attempt, HasLastError: hasLastError})

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -26,50 +24,26 @@ type box struct {
 	unitOfWork *uow.UnitOfWork
 	statements *sqlrun.Runner
 
-	markStatements *optional.Feature // finds the canceled and erased messages
-	stateReader    *msgstate.Reader  // finds the blocked and paused messages
-	contentReader  *search.Reader    // reads payloads and metadata for a search
+	stateReader   *msgstate.Reader // finds the blocked and paused messages
+	contentReader *search.Reader   // reads payloads and metadata for a search
 
 	throttles throttlesCache // used only for the inbox
-
-	// A dialect that was copied from an earlier release may lack these statements of console.sql.
-	hasIndexedListStatement bool // lists unfinished messages through the optional indexes on their tables
-	hasDelayedStatement     bool // counts the messages that are not yet due
-	hasPreviewsStatement    bool // reads the beginnings of payloads for a list
-	hasNextTopicStatement   bool
 }
 
-// newBox returns the box with the given name, "inbox" or "outbox". The error wraps [errors.ErrUnsupported] if the
-// dialect of work has no console.sql.
+// newBox returns the box with the given name, "inbox" or "outbox".
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	db := sqlrun.New(work, "console.sql")
 	if err := db.Err(); err != nil {
 		return nil, fmt.Errorf("console: %w", err)
 	}
 
-	if db.Empty() {
-		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w",
-			work.Dialect().Name, errors.ErrUnsupported)
-	}
-
-	// Cache for a minute whether the optional indexes on inbox_stored and outbox_messages (migration 5) exist. A page
-	// with auto-refresh should average less than one round trip per second, which a check at every refresh would
-	// exceed.
-	db.TrustIndexes = time.Minute
-
 	return &box{
-		name:           name,
-		unitOfWork:     work,
-		statements:     db,
-		contentReader:  search.NewReader(work, storage.Box(name)),
-		markStatements: optional.New(work, "console_marks.sql"),
-		stateReader:    msgstate.NewReader(work, storage.Box(name)),
-		throttles:      throttlesCache{statements: optional.New(work, "throttle_operator.sql")},
-
-		hasIndexedListStatement: db.Has(name + "_open" + sqlrun.IndexedSuffix),
-		hasDelayedStatement:     db.Has(name + "_delayed"),
-		hasPreviewsStatement:    db.Has(name + "_previews"),
-		hasNextTopicStatement:   db.Has(name + "_next_topic"),
+		name:          name,
+		unitOfWork:    work,
+		statements:    db,
+		contentReader: search.NewReader(work, storage.Box(name)),
+		stateReader:   msgstate.NewReader(work, storage.Box(name)),
+		throttles:     throttlesCache{statements: sqlrun.New(work, "throttle_operator.sql")},
 	}, nil
 }
 
@@ -196,8 +170,7 @@ const (
 )
 
 // readMessage returns the message with the number seq, or errMessageNotFound. The payload is read only if the
-// last argument is withPayload. A second query finds out whether the message was canceled or erased. The metadata
-// of an inbox message is returned without the library's internal entry.
+// last argument is withPayload. The metadata of an inbox message is returned without the library's internal entry.
 func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messageDetail, err error) {
 	found := false
 	err = b.queryEach(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {
@@ -216,12 +189,7 @@ func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messa
 		d.Metadata = metadataWithoutInternalEntry(d)
 	}
 
-	// fillMarks sets Canceled and Erased in the elements of a slice, so the row is copied in and out.
-	rows := []row{d.row}
-	err = b.fillMarks(ctx, rows)
-	d.row = rows[0]
-
-	return d, err
+	return d, nil
 }
 
 // readRows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.

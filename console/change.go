@@ -66,7 +66,7 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	status := http.StatusOK
 	why := ""
 	if err != nil {
-		status, why = describeChangeError(err)
+		status, why = c.describeChangeError(err)
 	}
 
 	// The Continue button submits the work order again, so the work order carries the totals and the position.

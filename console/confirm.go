@@ -255,14 +255,6 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 
 	t, _ := lookupTab(o.box, o.listState) // a work order names an existing list
 
-	// Without the optional indexes on inbox_stored and outbox_messages (migration 5), a list can omit messages. The
-	// action would omit them too, so the page warns.
-	mayBeIncomplete, err := c.listMayBeIncomplete(ctx, o.box, t, o.filter)
-	if err != nil {
-		c.writeQueryError(ctx, w, r, a, err)
-		return
-	}
-
 	o = o.withCount(count)
 	moreMayMatch := !count.uncountedAfter.isZero()
 
@@ -296,7 +288,6 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		"Typed":     o.Destructive && (count.total > maxWithoutTyping || moreMayMatch), // the user must type the count
 		"Fault":     rejection,
 		"Tab":       t,
-		"Cut":       mayBeIncomplete && len(o.Seqs) == 0,
 		"Listed":    len(o.listedSeqs),
 		"Unchanged": explained.Unchanged,
 		"Reused":    count.reusedRows,

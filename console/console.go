@@ -114,10 +114,7 @@ var assetFiles embed.FS
 // Message contents are always rendered as text, and a content security policy allows only scripts
 // from the console's own origin. No keyboard shortcut runs an action.
 //
-// Cancel, Reschedule, Pause, Resume, Erase, activity counts and attempt errors need migration 3, which adds
-// inbox_schema_pauses, inbox_schema_activity, inbox_schema_attempts and the two _marks tables, and they need
-// privileges on its tables. Without them, the console hides the pause buttons, and otherwise shows
-// the remedy. It notices the migration within two minutes, without a restart.
+// If a table or privilege is missing, the pages that need it fail, and name the remedy.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.validateAndSetDefaults()
 	if err != nil {

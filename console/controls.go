@@ -58,13 +58,12 @@ func (c *console) auditOneAndInvalidate(
 	c.auditAndInvalidate(a, action, b, fields, err)
 }
 
-// describeChangeError returns the HTTP status and the explanation for a change that failed with err. Only the text of
-// an ErrUnsupported is shown, because it names the remedy, such as a missing migration. Other errors could quote
-// message data, so they get a fixed sentence.
-func describeChangeError(err error) (status int, why string) {
+// describeChangeError returns the HTTP status and the explanation for a change that failed with err. It never shows the
+// text of err, which could quote message data.
+func (c *console) describeChangeError(err error) (status int, why string) {
 	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		return http.StatusNotImplemented, "This action is not available: " + err.Error() + "."
+	case c.isSetupError(err):
+		return http.StatusServiceUnavailable, setupRemedy
 	case errors.Is(err, inbox.ErrInFlight):
 		return http.StatusConflict, "Running handlers or other transactions lock some of the messages. Repeat the action when they have finished."
 	}
@@ -82,7 +81,7 @@ func (c *console) writeOutcome(
 	w http.ResponseWriter, r *http.Request, a Access, title string, result outcomeView, err error,
 ) {
 	if err != nil {
-		status, why := describeChangeError(err)
+		status, why := c.describeChangeError(err)
 		c.writeError(w, r, a, status, title, why)
 		return
 	}

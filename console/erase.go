@@ -14,8 +14,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	erasing "github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file serves the three steps of an erasure: the form, a dry run that asks for confirmation, and
@@ -250,14 +252,11 @@ func (c *console) eraseInBoxes(ctx context.Context, a Access, e erasureSelection
 
 		one := boxErasure{EraseResult: result, Box: b.name}
 		if err != nil {
-			status, why := describeChangeError(err)
-
-			// A dry run has changed nothing and has no audit line, so its database error is that of a query.
-			if e.DryRun && status == http.StatusServiceUnavailable {
-				why = "A query failed. See the log for the error."
+			if e.DryRun { // it has no audit line, which would have the error
 				c.logQueryError(ctx, err)
 			}
 
+			status, why := c.describeErasureError(ctx, b, e.DryRun, err)
 			results.status = cmp.Or(results.status, status)
 			one.Problem = why
 		}
@@ -266,6 +265,22 @@ func (c *console) eraseInBoxes(ctx context.Context, a Access, e erasureSelection
 	}
 
 	return results
+}
+
+// describeErasureError is like describeChangeError, for an erasure or a dry run in b.
+func (c *console) describeErasureError(ctx context.Context, b *box, dryRun bool, err error) (status int, why string) {
+	// The stores do not erase while policies can hide rows. If this lookup fails too, the general explanation applies.
+	if active, _ := backend.Of(b.unitOfWork).RowSecurity(uow.Detach(ctx)); active.Found() {
+		return http.StatusServiceUnavailable, fmt.Sprintf("An erasure would miss hidden rows: %s. To fix that, %s.", active.Cause, active.Remedy)
+	}
+
+	// A dry run has changed nothing, so its database error is that of a query.
+	status, why = c.describeChangeError(err)
+	if dryRun && status == http.StatusServiceUnavailable && !c.isSetupError(err) {
+		why = "A query failed. See the log for the error."
+	}
+
+	return status, why
 }
 
 // writeErasurePage renders the template "erase", which shows the step in data["Step"]: "form", "confirm" or "done". It

@@ -14,12 +14,6 @@ import (
 // This file serves the Find page, which the search box in the page header opens. It first looks the text up as a
 // message ID and an idempotency key. If that finds nothing, find_contents.go searches payloads and correlation IDs.
 
-// maxKeySearch limits a search by idempotency key. If no deduplication record has the key, the search
-// scans at most this many dead messages and this many retrying messages, so it can miss a match.
-// The limit applies only without the optional indexes on inbox_stored and outbox_messages (migration 5), and not to the
-// CLI's find.
-const maxKeySearch = 10_000
-
 const findTitle = "Find a message"
 
 // serveFind serves the Find page. The parameter "id" holds the text of the search box.
@@ -30,7 +24,6 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 		IdempotencyKey: v.Get("key"),
 		Tenant:         v.Get("tenant"),
 		Consumer:       v.Get("consumer"),
-		Latest:         maxKeySearch,
 	}
 
 	// Without an ID or a key, the page shows only the form.
@@ -88,7 +81,6 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 	}
 
-	data["KeysCut"] = c.inbox != nil && c.inbox.statements.LacksIndexes(ctx) // see maxKeySearch
 	if contents == nil {
 		data["NotSearched"] = whyNotSearched
 		c.writePage(w, r, a, "find", findTitle, data)

@@ -70,9 +70,6 @@ func (c *console) newContentSearch(asked inbox.Lookup, a Access, deadline time.T
 		if b == nil {
 			continue
 		}
-		if err := b.contentReader.Err(); err != nil {
-			return nil, err.Error()
-		}
 		s.Boxes = append(s.Boxes, &boxSearch{box: b, below: allUnread})
 	}
 

@@ -29,9 +29,6 @@ func (c *console) readResults(ctx context.Context, s *contentSearch, a Access) (
 		var sources []previewSource
 		var previewsErr error // the page can do without previews
 		err := b.box.statements.InSharedReadTx(ctx, func(ctx context.Context) error {
-			if err := b.box.fillMarks(ctx, rows); err != nil {
-				return err
-			}
 			if err := b.box.fillHolds(ctx, rows); err != nil {
 				return err
 			}

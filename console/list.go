@@ -2,11 +2,9 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,8 +12,8 @@ import (
 )
 
 // This file serves a list of messages. The page needs its rows, and adds payload previews, counts for the tabs,
-// and pauses as far as time allows. Two further facts about a row take separate queries: its marks say whether it
-// was canceled or erased, and its hold says whether a pause or an ordering key keeps it from starting.
+// and pauses as far as time allows. A row's hold takes separate queries. It says whether a pause or an ordering key
+// keeps the message from starting.
 
 // listHandler returns the handler that lists the messages of b in one state.
 func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
@@ -58,22 +56,17 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		defer cancel()
 
 		var sources []previewSource
-		var marksRead bool
 		var previewsErr error
 
 		// These queries share one transaction, which saves round trips. The page can do without previews, so their
 		// error is held apart, in previewsErr.
 		err = b.statements.InSharedReadTx(ctx, func(ctx context.Context) error {
-			var pageErr error
 			if search == nil {
-				p, f, pageErr = c.readPageOrTrimmed(ctx, b, t, requested, search)
-			}
-
-			// A page that has timed out can have rows, and these need their marks too.
-			marksErr := b.fillMarks(ctx, p.Rows)
-			marksRead = marksErr == nil
-			if err := errors.Join(pageErr, marksErr); err != nil {
-				return err
+				var err error
+				p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, search)
+				if err != nil {
+					return err
+				}
 			}
 
 			if err := b.fillHolds(ctx, p.Rows); err != nil {
@@ -91,32 +84,23 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		// A canceled message is stored as processed or published, and only its mark tells it apart. If the timeout has
-		// prevented reading the marks, show no rows instead of wrong states.
-		if !marksRead {
-			p = listPage{}
-		}
-
 		previews := c.buildPreviews(ctx, sources, previewsErr)
-
-		mayBeIncomplete, err := c.listMayBeIncomplete(ctx, b, t, f)
-		if err != nil {
-			if !timedOut(ctx, err) {
-				c.writeQueryError(ctx, w, r, a, err)
-				return
-			}
-			hasTimedOut = true
-		}
 
 		counts := map[string]string{}
 		for state, n := range c.tabCounts(ctx, b, f, began.Add(tabCountsWait)) {
 			// The counts come from a cache. Correct that of the current tab, so that it does not contradict the
 			// rows below it.
 			if state == t.State && !f.Continued() {
-				wholeList := p.Next == "" && !hasTimedOut && !mayBeIncomplete
+				wholeList := p.Next == "" && !hasTimedOut
 				n = n.correctedByPage(len(p.Rows), wholeList)
 			}
 			counts[state] = n.String()
+		}
+
+		paused, err := c.pausesAffecting(ctx, b, f.Consumer, f.Topic)
+		if err != nil {
+			c.writeQueryError(ctx, w, r, a, err)
+			return
 		}
 
 		title := strings.ToUpper(b.name[:1]) + b.name[1:]
@@ -127,13 +111,12 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			"Filter":   f,
 			"Page":     p,
 			"Late":     hasTimedOut,
-			"Cut":      mayBeIncomplete,
 			"Actions":  withReusedWarning(c.offeredActions(b, t, a), p.Rows...),
 			"Links":    pageLinksOf(f, r.URL.Query()[earlierPagesParam], p),
 			"Counts":   counts,
 			"Search":   search,
 			"Previews": previews,
-			"Pauses":   c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
+			"Pauses":   paused,
 		})
 	}
 }
@@ -151,13 +134,6 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 	}
 	if err := f.checkSupportedBy(t); err != nil {
 		return filter{}, tab{}, err
-	}
-
-	// These lists need search.sql, which a custom dialect may lack.
-	if f.Search.Active() || t.State == anyState {
-		if err := b.contentReader.Err(); err != nil {
-			return filter{}, tab{}, err
-		}
 	}
 
 	f.State = t.State // the URL may have no state, or one without a tab; see stateAliases
@@ -184,41 +160,4 @@ func (c *console) readPageOrTrimmed(
 	f = f.withTrimmedNames()
 	p, err = c.readPage(ctx, b, t, f, search)
 	return p, f, err
-}
-
-// listMayBeIncomplete reports whether a list of unfinished messages may be incomplete, so that the page can warn of it.
-// Without the optional indexes on inbox_stored and outbox_messages (migration 5), such a list scans only the first
-// 10,000 messages that have an ordering key, in order of that key.
-//
-// The list's query does not report that limit, but the sampler's counts do. Reading them can run a query, and
-// starts the background sampling.
-func (c *console) listMayBeIncomplete(ctx context.Context, b *box, t tab, f filter) (bool, error) {
-	// The tabs of unfinished messages are recognized by their scan limit. The tab "Any state" has the same limit,
-	// but scans by number.
-	listsUnfinished := t.maxScanRows == maxScanUnfinished && t.State != anyState
-	if !listsUnfinished {
-		return false, nil
-	}
-
-	// If its query fails, the sampler returns its last counts together with the error.
-	known, err := c.sampler.sampleForRequest(ctx, c.intervals.tabCountsTTL)
-	countWasCut := slices.ContainsFunc(known.counts, func(counts messageCounts) bool {
-		return counts.Cut && c.countsBelongTo(counts, b, f.Consumer)
-	})
-
-	return countWasCut && !b.listsByIndex(ctx), err
-}
-
-// listsByIndex reports whether the lists of unfinished messages use the optional indexes on inbox_stored and
-// outbox_messages (migration 5). It can run a query. If the driver cannot do so without a transaction, LacksIndexes
-// repeats the check in one. Any other error of the first check counts as missing indexes, so that the page warns.
-func (b *box) listsByIndex(ctx context.Context) bool {
-	if !b.hasIndexedListStatement {
-		return false
-	}
-	indexed, err := b.statements.HasOptionalIndexes(ctx)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return !b.statements.LacksIndexes(ctx)
-	}
-	return indexed
 }

@@ -33,7 +33,7 @@ type messagePage struct {
 	message     messageDetail
 	findings    []inbox.Finding // the state of the message's ID in every consumer and topic
 	attempts    []inbox.Attempt
-	attemptsErr error // the page is shown even if the attempts cannot be read
+	attemptsErr error // the page is shown without the attempts, unless this is a setup error
 }
 
 // readMessagePage runs the queries for the message whose number is in the path of r. It reads the payload only if the
@@ -56,6 +56,10 @@ func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access
 		}
 
 		p.attempts, p.attemptsErr = c.readAttempts(ctx, b, p.message)
+		if c.isSetupError(p.attemptsErr) {
+			return p.attemptsErr
+		}
+
 		return nil
 	})
 	return p, err
@@ -112,7 +116,11 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 		// A pause matters only for a message that can still be delivered, which includes a dead one after a
 		// replay.
 		if d.FinishedAt.IsZero() || d.State == "dead" {
-			data["Pauses"] = c.pausesAffecting(ctx, b, d.Consumer(), d.Topic)
+			data["Pauses"], err = c.pausesAffecting(ctx, b, d.Consumer(), d.Topic)
+			if err != nil {
+				c.writeQueryError(ctx, w, r, a, err)
+				return
+			}
 		}
 
 		if a.Payloads && !d.Erased {

@@ -31,10 +31,6 @@ type messageCounts struct {
 	Scheduled                             limitedCount
 	delayedRetrying, withoutFailureRecord int64
 
-	// Cut reports that the query stopped after maxCounted messages with an ordering key. One scan counts those
-	// for Pending, Delayed and Running together, so all three are then lower bounds.
-	Cut bool
-
 	Throttle *reachedLimit // nil unless pending messages wait for a limit
 
 	Retrying, Dead limitedCount // from the failure groups, which are read less often
@@ -127,18 +123,12 @@ type delayedBreakdown struct {
 // fillDelayedBreakdown sets Scheduled, delayedRetrying and withoutFailureRecord in each entry of all. It counts how
 // many of the messages with a future due time are scheduled, and how many await a retry. No index separates the two, so
 // it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
-func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) (err error) {
-	var breakdowns map[string]delayedBreakdown
-	var end cursor // set only if listDelayedBreakdowns has reached its row limit
-	anyDelayed := slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 })
-
-	switch {
-	case !anyDelayed: // nothing to read
-	case b.hasDelayedStatement:
-		breakdowns, err = b.readDelayedBreakdowns(ctx)
-	default: // a dialect copied from an earlier release lacks the statement
-		breakdowns, end, err = b.listDelayedBreakdowns(ctx)
+func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) error {
+	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 }) {
+		return nil
 	}
+
+	breakdowns, err := b.readDelayedBreakdowns(ctx)
 	if err != nil {
 		return err
 	}
@@ -151,7 +141,7 @@ func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) (er
 		// Delayed comes from an earlier query, and some of its messages may have become due since. The read must also
 		// have been able to reach its row limit. Pending and running messages count toward that limit, because the
 		// statement scans all unfinished messages with an ordering key together.
-		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
+		mayHaveReachedLimit := s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
 		missedRows := mayHaveReachedLimit && breakdown.rowsExamined < s.Delayed.N
 		s.Scheduled = limitedCount{N: breakdown.scheduled, More: s.Delayed.More || missedRows}
 		s.delayedRetrying = breakdown.retrying
@@ -192,42 +182,22 @@ func (b *box) readDelayedBreakdowns(ctx context.Context) (map[string]delayedBrea
 	return breakdowns, err
 }
 
-// listDelayedBreakdowns is like readDelayedBreakdowns, for a dialect without its statement. It lists the messages that
-// are not yet due and counts them here, so it leaves withoutFailureRecord at 0. The cursor is set if the list reached
-// its limit.
-func (b *box) listDelayedBreakdowns(ctx context.Context) (map[string]delayedBreakdown, cursor, error) {
-	rows, end, err := b.scanNotYetDue(ctx, filter{}, maxScanUnfinished)
-	if err != nil {
-		return nil, cursor{}, err
-	}
-
-	breakdowns := map[string]delayedBreakdown{}
-	for _, r := range rows {
-		n := breakdowns[r.Queue]
-		n.rowsExamined++
-		if r.isRetrying() {
-			n.retrying++
-		} else {
-			n.scheduled++
-		}
-		breakdowns[r.Queue] = n
-	}
-
-	return breakdowns, end, nil
-}
-
 // scanOverviewRow reads a row of inbox_overview or outbox_overview into s. Those statements count a queue's unfinished
 // messages, each count up to maxCounted, and return the due time of the oldest pending one. before has the destinations
 // of the columns that precede the counts.
 func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) error {
 	var since storage.Time
-	if err := scan(append(before, &s.Pending.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {
+
+	// One scan counts the messages with an ordering key for Pending, Delayed and Running together. If it reaches its
+	// limit, all three are lower bounds.
+	var scanWasCut bool
+	if err := scan(append(before, &s.Pending.N, &s.Delayed.N, &s.Running.N, &since, &scanWasCut)...); err != nil {
 		return err
 	}
 
-	s.Pending = limitedCountOf(s.Pending.N, s.Cut)
-	s.Delayed = limitedCountOf(s.Delayed.N, s.Cut)
-	s.Running = limitedCountOf(s.Running.N, s.Cut)
+	s.Pending = limitedCountOf(s.Pending.N, scanWasCut)
+	s.Delayed = limitedCountOf(s.Delayed.N, scanWasCut)
+	s.Running = limitedCountOf(s.Running.N, scanWasCut)
 	s.Oldest = ageOf(since.UTC())
 
 	return nil
@@ -269,7 +239,6 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 		s.Running = s.Running.plus(ofQueue.Running)
 		s.Delayed = s.Delayed.plus(ofQueue.Delayed)
 		s.Oldest = max(s.Oldest, ofQueue.Oldest)
-		s.Cut = s.Cut || ofQueue.Cut
 
 		return nil
 	})

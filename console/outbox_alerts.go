@@ -2,14 +2,12 @@ package console
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
@@ -21,13 +19,13 @@ import (
 // before the summary raises an alert. It also adds publish errors to the failure groups.
 
 // maxPublishedRows is how many of the latest rows in the published state the statement last_published examines. One
-// is not enough, because canceled messages and the originals of edited ones have that state too.
+// is not enough, because the originals of edited messages have that state too.
 const maxPublishedRows = 100
 
 // outboxAlertQueries runs the queries that can refute an alert about the outbox. They run only while such
 // an alert is raised. If a query fails, the alert remains.
 type outboxAlertQueries struct {
-	statements    *optional.Feature       // the statements of summary.sql, which a custom dialect may lack
+	statements    *sqlrun.Runner          // the statements of summary.sql
 	publishErrors *activity.PublishErrors // for withPublishErrors, which runs with or without an alert
 
 	semaphore     chan struct{} // guards the following fields; unlike with a mutex, the wait can be canceled
@@ -37,7 +35,7 @@ type outboxAlertQueries struct {
 
 func newOutboxAlertQueries(work *uow.UnitOfWork) *outboxAlertQueries {
 	return &outboxAlertQueries{
-		statements:    optional.New(work, "summary.sql"),
+		statements:    sqlrun.New(work, "summary.sql"),
 		publishErrors: activity.NewPublishErrors(work),
 		semaphore:     make(chan struct{}, 1),
 	}
@@ -62,7 +60,7 @@ type queryCache[T any] struct {
 // cached rows until they expire or a user changes something in the console.
 //
 // limit is the statement's only argument, the number of rows that it may examine. read stores new rows in cache, and
-// logs a failure unless ctx is done or the dialect lacks the statement.
+// logs a failure unless ctx is done.
 func (cache *queryCache[T]) read(
 	ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error),
 ) ([]T, bool) {
@@ -79,11 +77,9 @@ func (cache *queryCache[T]) read(
 	}
 
 	// Detach keeps the query out of any transaction of the application that ctx carries.
-	rows, err := optional.Query(uow.Detach(ctx), c.outboxAlerts.statements, name, []any{limit}, scan)
+	rows, err := sqlrun.Query(uow.Detach(ctx), c.outboxAlerts.statements, name, []any{limit}, scan)
 	if err != nil {
-		if !errors.Is(err, errors.ErrUnsupported) {
-			c.logQueryError(ctx, err)
-		}
+		c.logQueryError(ctx, err)
 		return nil, false
 	}
 
@@ -126,8 +122,7 @@ func (v pausesView) pausesTopic(topic string) bool {
 }
 
 // forwarderProcess returns the state of the processes that forward the outbox, such as whether their heartbeats
-// have expired. active is the time of the outbox's last recorded activity. Forwarders that use RunOnce, and those
-// of the earliest releases, record none.
+// have expired. active is the time of the outbox's last recorded activity. Forwarders that use RunOnce record none.
 func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.Heartbeat, active time.Time) summary.Process {
 	if p := summary.Forwarders(heartbeats, active); !p.Expired {
 		return p
@@ -150,7 +145,7 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 }
 
 // withPublishErrors adds to found, the outbox's failure groups, the messages whose publish errors did not count as
-// rejections, as during a broker outage. Those errors are in a separate table, of which it reads up to limit rows.
+// rejections, as during a broker outage. It reads up to limit such messages.
 // It includes only the errors that match the topic and the time range of f.
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {

@@ -2,11 +2,9 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
@@ -17,15 +15,10 @@ import (
 // maxNamedOverruns is the number of messages that the summary names.
 const maxNamedOverruns = 3
 
-// overrunsRecheck is how long the console assumes that a missing table of overruns is still missing. Checking at
-// every refresh would cost extra statements.
-const overrunsRecheck = time.Minute
-
 // overrunsView holds the messages that are still running after HandleTimeout, longest run first.
 type overrunsView struct {
-	list    []activity.Overrun
-	ids     map[int64]string // message IDs by Overrun.Seq, for each consumer's first maxNamedOverruns overruns
-	missing bool             // the table is unavailable, so the summary says that hung handlers are unknown
+	list []activity.Overrun
+	ids  map[int64]string // message IDs by Overrun.Seq, for each consumer's first maxNamedOverruns overruns
 }
 
 // count returns the number of a consumer's overruns. It is a lower bound if the query reached its limit.
@@ -65,25 +58,19 @@ func (v overrunsView) describe(rows []consumerRow) string {
 }
 
 // readWithOverruns returns the routers' heartbeats and the overruns. That takes one round trip, plus one for each
-// message whose ID is not yet known. If the table of overruns is missing, it records that in c.overrunsMissingAt,
-// and reads only the heartbeats for the next minute. The caller holds c.semaphore.
+// message whose ID is not yet known. The caller holds c.semaphore.
 func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbeat, overrunsView, error) {
-	if c.overruns != nil && time.Since(c.overrunsMissingAt) > overrunsRecheck {
-		heartbeats, list, err := c.overruns.Read(ctx)
-		if err == nil {
-			return heartbeats, overrunsView{list: list, ids: c.messageIDs(ctx, list)}, nil
-		}
-		if !errors.Is(err, errors.ErrUnsupported) {
-			return nil, overrunsView{}, err
-		}
-
-		// The database lacks the table of overruns, so read only the heartbeats.
-		c.overrunsMissingAt = time.Now()
+	if c.overruns == nil { // the console has no inbox
+		heartbeats, err := c.heartbeats.Read(ctx)
+		return heartbeats, overrunsView{}, err
 	}
 
-	// c.overruns is nil if the console has no inbox. The table is then not needed, and does not count as missing.
-	heartbeats, err := c.heartbeats.ReadWithReports(ctx)
-	return heartbeats, overrunsView{missing: c.overruns != nil}, err
+	heartbeats, list, err := c.overruns.Read(ctx)
+	if err != nil {
+		return nil, overrunsView{}, err
+	}
+
+	return heartbeats, overrunsView{list: list, ids: c.messageIDs(ctx, list)}, nil
 }
 
 // messageIDs returns the message IDs of each consumer's longest overruns, by message number. list must start with the

@@ -105,11 +105,11 @@ func parsePauseLength(text string) (time.Duration, error) {
 
 // lacksTopic reports whether the outbox is known to have no message that the pattern matches.
 //
-// A pause of a mistyped topic succeeds but stops nothing, so the result page warns of it. If the query fails, or
-// a custom dialect lacks it, lacksTopic returns false and there is no warning.
+// A pause of a mistyped topic succeeds but stops nothing, so the result page warns of it. If the query fails,
+// lacksTopic returns false and there is no warning.
 func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	// "*" matches every topic, so it cannot be mistyped.
-	if pattern == "*" || !c.outbox.hasNextTopicStatement {
+	if pattern == "*" {
 		return false
 	}
 

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -11,16 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// missingTableTTL is how long the console assumes that a missing table is still missing, before it checks again. Each
-// check takes a transaction.
-const missingTableTTL = 2 * time.Minute
-
 // pausesView holds the pauses of the inbox or the outbox. The overview shows each with its user,
 // start, end and reason. Lists and message pages show those that apply to them. A pause made by another
 // process appears after at most cacheIntervals.detailsTTL.
 type pausesView struct {
-	List            []inbox.Pause
-	Missing, Unread bool // Missing: the table is unavailable. Unread: the query failed or timed out.
+	List   []inbox.Pause
+	Unread bool // the query failed or timed out.
 
 	readAt     time.Time
 	expires    time.Time
@@ -49,17 +44,17 @@ func newPausesCache() *pausesCache {
 // configured, and then has no pauses.
 //
 // A page is useful without the pauses, so a failed query is logged and reported as Unread. That result is not cached,
-// so the next request queries again.
-func (c *console) readPauses(ctx context.Context, b *box) pausesView {
+// so the next request queries again. Only a setup error is returned.
+func (c *console) readPauses(ctx context.Context, b *box) (pausesView, error) {
 	if b == nil {
-		return pausesView{}
+		return pausesView{}, nil
 	}
 
 	select {
 	case c.pauses.semaphore <- struct{}{}:
 		defer func() { <-c.pauses.semaphore }()
 	case <-ctx.Done():
-		return pausesView{Unread: true}
+		return pausesView{Unread: true}, nil
 	}
 
 	// Each change that a user makes in this console increments the generation of the sampler, which caches the message
@@ -67,25 +62,19 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	// immediately.
 	_, generation := c.sampler.snapshot()
 	if cached := c.pauses.views[b]; cached.generation == generation && time.Now().Before(cached.expires) {
-		return cached
+		return cached, nil
 	}
 
 	list, err := c.storeOf(b).Pauses(ctx)
-	missing := errors.Is(err, errors.ErrUnsupported)
-	if err != nil && !missing {
-		c.logQueryError(ctx, err)
-		return pausesView{Unread: true}
+	if err != nil {
+		return pausesView{Unread: true}, c.failOrLog(ctx, err)
 	}
 
 	v := pausesView{
 		List:       list,
-		Missing:    missing,
 		readAt:     time.Now(),
 		expires:    time.Now().Add(c.intervals.detailsTTL),
 		generation: generation,
-	}
-	if missing {
-		v.expires = time.Now().Add(missingTableTTL)
 	}
 
 	// A pause must disappear at its end. That time is on the database's clock, so the console cannot compute it.
@@ -94,16 +83,20 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	}
 
 	c.pauses.views[b] = v
-	return v
+	return v, nil
 }
 
 // pausesAffecting returns the pauses of b that can apply to messages with this consumer and topic. The inbox is
 // paused by consumer and the outbox by topic, so only one of the two is compared. If that one is empty, as for an
 // unfiltered list, every pause of b is returned.
-func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic string) []inbox.Pause {
-	all := slices.Clone(c.readPauses(ctx, b).List) // the cache shares the array
+func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic string) ([]inbox.Pause, error) {
+	paused, err := c.readPauses(ctx, b)
+	if err != nil {
+		return nil, err
+	}
 
-	return slices.DeleteFunc(all, func(p inbox.Pause) bool {
+	all := slices.Clone(paused.List) // the cache shares the array
+	affecting := slices.DeleteFunc(all, func(p inbox.Pause) bool {
 		if b == c.inbox {
 			return consumer != "" && consumer != p.Name
 		}
@@ -111,6 +104,7 @@ func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic s
 		// An outbox pause can name several topics by a prefix, such as "orders.*".
 		return topic != "" && !storage.OnlyTopics(p.Name).Selects(topic)
 	})
+	return affecting, nil
 }
 
 // withPausedConsumers returns all, plus an entry for each paused consumer that has no messages.

@@ -55,8 +55,7 @@ type previewSource struct {
 }
 
 // readPreviewSources reads the size and the beginning of the payload of each stored message among rows. It returns
-// nothing if the user may not see payloads, or if a custom dialect lacks the statement inbox_previews or
-// outbox_previews.
+// nothing if the user may not see payloads.
 func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a Access) (all []previewSource, err error) {
 	var seqs []int64
 	listed := map[int64]row{}
@@ -68,7 +67,7 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 		}
 	}
 
-	if !maySeePayloads(a) || len(seqs) == 0 || !b.hasPreviewsStatement {
+	if !maySeePayloads(a) || len(seqs) == 0 {
 		return nil, nil
 	}
 

@@ -91,8 +91,8 @@ func (r consumerRow) processUnknown() bool {
 // readOverview gathers the overview's data concurrently, from caches that it refreshes as needed. Reading the counts
 // also starts or extends the background sampling. span is the period of the activity.
 //
-// It fails if the counts cannot be read, or if the query of the failure groups returns an error other than a timeout.
-// If that query times out, or any other part fails, the part is marked as unread, so that the rest can be shown.
+// It fails if the counts cannot be read, if the query of the failure groups returns an error other than a timeout, or
+// if any table or privilege is missing. Otherwise a part that fails is marked as unread, so that the rest can be shown.
 func (c *console) readOverview(ctx context.Context, span activityRange) (r overviewData, err error) {
 	failuresDone := runInBackground(func() (err error) {
 		r.failures, err = c.sampler.currentFailures(ctx, c.intervals.overviewFailuresTTL(c.inbox))
@@ -104,10 +104,22 @@ func (c *console) readOverview(ctx context.Context, span activityRange) (r overv
 		return err
 	})
 
-	otherPartsDone := runInBackground(func() error {
-		r.pausedConsumers = c.readPauses(ctx, c.inbox)
-		r.pausedTopics = c.readPauses(ctx, c.outbox)
-		r.routers = c.readRouters(ctx)
+	otherPartsDone := runInBackground(func() (err error) {
+		r.pausedConsumers, err = c.readPauses(ctx, c.inbox)
+		if err != nil {
+			return err
+		}
+
+		r.pausedTopics, err = c.readPauses(ctx, c.outbox)
+		if err != nil {
+			return err
+		}
+
+		r.routers, err = c.readRouters(ctx)
+		if err != nil {
+			return err
+		}
+
 		r.rowSecurity = c.readRowSecurity(ctx)
 		return nil
 	})
@@ -124,7 +136,9 @@ func (c *console) readOverview(ctx context.Context, span activityRange) (r overv
 		return overviewData{}, errors.Join(err, failuresErr)
 	}
 	if activityErr != nil {
-		c.logQueryError(ctx, activityErr)
+		if err := c.failOrLog(ctx, activityErr); err != nil {
+			return overviewData{}, err
+		}
 	}
 
 	r.failuresUnread = failuresErr != nil

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 )
 
 // timedOut reports whether a query failed because the deadline of ctx expired, which is usually Config.Timeout.
@@ -27,6 +29,31 @@ func (c *console) logQueryError(ctx context.Context, err error) {
 	}
 }
 
+// setupRemedy explains an error for which [console.isSetupError] is true.
+const setupRemedy = "A table, column or privilege is missing. Run “watermill-inbox check” with the console’s database role. " +
+	"It prints the migration command or the GRANT that is needed."
+
+// isSetupError reports whether a statement failed for a missing table, column or privilege.
+func (c *console) isSetupError(err error) bool {
+	for _, b := range []*box{c.inbox, c.outbox} {
+		if b != nil && b.unitOfWork.Class(err) == dialect.Missing {
+			return true
+		}
+	}
+	return dberror.IsPermissionDenied(err)
+}
+
+// failOrLog handles the error of a query whose result a page can do without. It returns a setup error, so that the
+// page fails and names the remedy. Any other error may pass, so failOrLog logs it and returns nil.
+func (c *console) failOrLog(ctx context.Context, err error) error {
+	if c.isSetupError(err) {
+		return err
+	}
+
+	c.logQueryError(ctx, err)
+	return nil
+}
+
 // writeQueryError responds with the error page for a failed query, and logs the error unless it is a timeout or a
 // missing message. ctx must be the query's context, which shows whether it timed out.
 func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access, err error) {
@@ -39,6 +66,9 @@ func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r 
 	case timedOut(ctx, err):
 		c.writeError(w, r, a, http.StatusGatewayTimeout, "Database timeout",
 			"The database did not respond within "+c.cfg.Timeout.String()+". Try again. If this repeats, check the database.")
+	case c.isSetupError(err):
+		logReadFailed.Log(c.cfg.Logger, err, nil)
+		c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error", setupRemedy)
 	default:
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 		c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error", "A query failed. See the log for the error.")

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -14,14 +13,12 @@ import (
 // heartbeats, from which the overview learns which consumers have a live process. The same query returns the
 // overruns, the messages that are still running after HandleTimeout.
 
-// routersView holds the heartbeats of the routers, newest first. The summary reads Missing, Unread and
-// lacksReportTables to tell the operator what it could not check.
+// routersView holds the heartbeats of the routers, newest first.
 type routersView struct {
-	heartbeats        []activity.Heartbeat
-	overruns          overrunsView
-	readAt            time.Time
-	Missing, Unread   bool // Missing: the table is unavailable. Unread: the query failed or timed out.
-	lacksReportTables bool // inbox_schema_reports and outbox_messages_errors (migration 8) are unavailable
+	heartbeats []activity.Heartbeat
+	overruns   overrunsView
+	readAt     time.Time
+	Unread     bool // the query failed or timed out
 }
 
 // ByName returns the heartbeats in an order that does not change at each refresh.
@@ -54,33 +51,31 @@ func (v routersView) purgeLag() (lag time.Duration) {
 }
 
 // routersCache holds the last result of readRouters. The fields heartbeats and overruns query their tables, and are set
-// by the first call of readRouters. A result expires after minCacheTTL, or after cacheIntervals.detailsTTL if the table
-// of heartbeats was missing.
+// by the first call of readRouters. A result expires after minCacheTTL.
 type routersCache struct {
 	semaphore  chan struct{} // guards the other fields; unlike a mutex, it lets a canceled request stop waiting
 	heartbeats *activity.HeartbeatTable
 	view       routersView
 	expires    time.Time
 
-	overruns          *activity.Overruns // nil without an inbox
-	overrunsMissingAt time.Time          // when the table of overruns was last unavailable
+	overruns *activity.Overruns // nil without an inbox
 }
 
 // readRouters returns the heartbeats and the overruns from the cache, which it refreshes if that has expired.
 //
 // The overview is useful without them, so a failed query is logged and reported as Unread. That result is not cached,
-// so the next request queries again.
-func (c *console) readRouters(ctx context.Context) routersView {
+// so the next request queries again. Only a setup error is returned.
+func (c *console) readRouters(ctx context.Context) (routersView, error) {
 	cache := c.sampler.routers
 	select {
 	case cache.semaphore <- struct{}{}:
 		defer func() { <-cache.semaphore }()
 	case <-ctx.Done():
-		return routersView{Unread: true}
+		return routersView{Unread: true}, nil
 	}
 
 	if time.Now().Before(cache.expires) {
-		return cache.view
+		return cache.view, nil
 	}
 
 	if cache.heartbeats == nil {
@@ -92,26 +87,15 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	}
 
 	list, overruns, err := cache.readWithOverruns(ctx)
-	if errors.Is(err, errors.ErrUnsupported) {
-		cache.view = routersView{Missing: true}
-		cache.expires = time.Now().Add(c.intervals.detailsTTL)
-		return cache.view
-	}
 	if err != nil {
-		c.logQueryError(ctx, err)
-		return routersView{Unread: true}
+		return routersView{Unread: true}, c.failOrLog(ctx, err)
 	}
 
 	// Drop the expired heartbeats that newer ones have replaced, so that a restart does not look like a lost
 	// process.
 	list, _ = activity.SplitObsolete(list)
-	cache.view = routersView{
-		heartbeats:        list,
-		overruns:          overruns,
-		lacksReportTables: cache.heartbeats.LacksReports(),
-		readAt:            time.Now(),
-	}
+	cache.view = routersView{heartbeats: list, overruns: overruns, readAt: time.Now()}
 	cache.expires = time.Now().Add(minCacheTTL)
 
-	return cache.view
+	return cache.view, nil
 }

@@ -19,9 +19,8 @@ import (
 type row struct {
 	msgrow.Row
 
-	msgrow.Mark               // set by fillMarks
-	Hold        string        // "blocked", "paused" or empty; set by fillHolds
-	Match       *matchExcerpt // where a search matched the content; set by searcher.keepMatches
+	Hold  string        // "blocked", "paused" or empty; set by fillHolds
+	Match *matchExcerpt // where a search matched the content; set by searcher.keepMatches
 
 	scanIndex        int  // which scan found the row, if its list has several; see chainScans
 	hasFailureRecord bool // the stored message also has a row in the table of failed deliveries

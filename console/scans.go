@@ -60,7 +60,8 @@ func (f filter) startCursor(first time.Time) cursor {
 func (f filter) errorSubstring() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 // scanFinished returns the scan of the messages whose state column has the value state, which is
-// "dead", "processed" or "forwarded". The messages that finished last come first.
+// "dead", "processed" or "forwarded". The last two include the canceled messages. The messages that finished last
+// come first.
 func scanFinished(state string) listScan {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 		from := f.startCursor(f.timeRange.descendingStart())
@@ -118,8 +119,7 @@ func (c *console) scanRescheduled(ctx context.Context, b *box, f filter, rows in
 	return found, end, nil
 }
 
-// scanNotYetDue scans the stored messages that are not yet due, except those in the inbox's retry queues. A custom
-// dialect with the console.sql of an earlier release returns those too.
+// scanNotYetDue scans the stored messages that are not yet due, except those in the inbox's retry queues.
 func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cursor, error) {
 	state := "accepted"
 	suffix := "" // makes inbox_open skip the retry queues

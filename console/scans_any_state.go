@@ -45,10 +45,8 @@ func (*console) scanAnyState(ctx context.Context, b *box, f filter, limit int) (
 	for _, stored := range listed {
 		r := row{Row: stored}
 
-		// At is the due or finish time. Clear it where it holds neither, so that the list shows no time. The purge
-		// sets the finish time of a stripped row to the Unix epoch, and the original of an edited message never
-		// finished.
-		if r.At.Unix() == 0 || r.IsOriginal() {
+		// The original of an edited message never finished, so the list shows no time for it.
+		if r.IsOriginal() {
 			r.At = time.Time{}
 		}
 		found = append(found, r)

@@ -11,10 +11,9 @@ import (
 // This file derives the state that the console shows, such as "retrying", from a row's columns. It goes
 // through [inbox.Finding], so that the console and the CLI use the same names.
 
-// finding returns the facts that determine the state of a stored message, except for pauses and ordering keys. A
-// canceled message is stored as processed or published, so only r.Canceled identifies it.
+// finding returns the facts that determine the state of a stored message, except for pauses and ordering keys.
 func (r row) finding() inbox.Finding {
-	f := inbox.Finding{
+	return inbox.Finding{
 		State:    msgstate.FromColumn(r.State),
 		Seq:      r.Seq,
 		Consumer: r.Consumer(),
@@ -23,18 +22,14 @@ func (r row) finding() inbox.Finding {
 		At:       r.At,
 		Now:      time.Now(),
 	}
-	if r.Canceled {
-		f.State = inbox.StateCanceled
-	}
-	return f
 }
 
 // ActionState returns the state that decides which actions apply to a stored message. Blocked and paused
 // messages have the actions of pending messages.
 //
-// The state is "erased" for an erased message, unless it is also marked as canceled.
+// The state is "erased" for an erased message, unless it was also canceled.
 func (d messageDetail) ActionState() string {
-	if d.Erased && !d.Canceled {
+	if d.Erased && !d.Canceled() {
 		return "erased"
 	}
 	return d.finding().StateName()

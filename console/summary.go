@@ -162,11 +162,6 @@ func (r overviewData) summary() []summary.Item {
 	// Without heartbeats, every process is unknown, so one item gives the cause instead of naming each consumer.
 	switch {
 	case r.routers.Unread: // incompleteReason has reported it
-	case r.routers.Missing:
-		items = append(items, summary.Item{
-			Kind: summary.UnknownProcess,
-			Text: "Processes unknown: heartbeats need migration 6 and privileges on its table",
-		})
 	case len(r.routers.heartbeats) == 0:
 		items = append(items, summary.Item{
 			Kind: summary.UnknownProcess,
@@ -202,14 +197,8 @@ func (r overviewData) incompleteReason() string {
 	switch {
 	case queryFailed:
 		return "This summary is incomplete, because a query failed or timed out"
-	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
-		return "Pauses unknown: they need migration 3 and privileges on its tables"
 	case mayMissDead || mayMissRetrying:
 		return "This summary is incomplete, because there are too many failed messages to count"
-	case r.routers.lacksReportTables:
-		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
-	case r.routers.overruns.missing:
-		return "Hung handlers unknown: they need migration 9 and privileges on its table"
 	}
 
 	return ""

@@ -3,12 +3,10 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
@@ -20,6 +18,10 @@ import (
 // throttledFor is how long a consumer counts as throttled after it has reached a limit. While messages
 // wait, claims record the limit several times in this period.
 const throttledFor = 30 * time.Second
+
+// missingTablesTTL is how long the console assumes that the optional throttle tables are still missing. Each check
+// takes a transaction.
+const missingTablesTTL = 2 * time.Minute
 
 // reachedLimit is the limit of package router/throttle that a consumer last reached.
 type reachedLimit struct {
@@ -58,7 +60,7 @@ func (t *reachedLimit) item() summary.Item {
 // throttlesCache holds the limits that consumers have reached. It needs no lock: setThrottles runs only while the
 // sampler reads the counts, and the sampler allows one such read at a time.
 type throttlesCache struct {
-	statements    *optional.Feature // the statements of throttle_operator.sql, which a custom dialect may lack
+	statements    *sqlrun.Runner // the statements of throttle_operator.sql
 	reachedLimits []reachedLimit
 	expires       time.Time
 
@@ -69,26 +71,14 @@ type throttlesCache struct {
 
 // setThrottles sets the Throttle field of each consumer whose messages wait for a limit. The overview then names
 // that limit, and ignores the age of their backlog. It runs no query if no message is pending.
-//
-// It refreshes the cache if that has expired, and records in c.tablesExist whether the throttle tables could be
-// read. Missing tables are not an error.
-func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) (err error) {
+func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) error {
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Pending.N > 0 }) {
 		return nil
 	}
 
 	if !time.Now().Before(c.expires) {
-		c.reachedLimits, err = c.read(ctx)
-		c.tablesExist.Store(err == nil)
-
-		switch {
-		case errors.Is(err, errors.ErrUnsupported):
-			c.expires = time.Now().Add(missingTableTTL)
-		case err != nil:
+		if err := c.refresh(ctx); err != nil {
 			return err
-		default:
-			// Expire well within throttledFor, so that the cache lags the records by at most half of that period.
-			c.expires = time.Now().Add(throttledFor / 2)
 		}
 	}
 
@@ -102,20 +92,21 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 	return nil
 }
 
-// read returns the limits that consumers have reached within throttledFor, or [errors.ErrUnsupported] without the
-// throttle tables.
+// refresh reads the limits that consumers have reached within throttledFor. The throttle tables are optional, so it is
+// no error if they are missing.
 //
 // Unless the last read succeeded, it first asks the catalog whether the tables are available, because the server would
 // log an error for a query of a missing table. The statement "available" returns one boolean, and "limited" returns a
 // row for each consumer that has reached a limit in the given number of microseconds.
-func (c *throttlesCache) read(ctx context.Context) ([]reachedLimit, error) {
+func (c *throttlesCache) refresh(ctx context.Context) (err error) {
 	if !c.tablesExist.Load() {
-		available, err := optional.Query(ctx, c.statements, "available", nil, sqlrun.Column[bool])
+		available, err := sqlrun.Query(ctx, c.statements, "available", nil, sqlrun.Column[bool])
+		if err != nil {
+			return err
+		}
 		if !slices.Contains(available, true) {
-			if err != nil {
-				return nil, err
-			}
-			return nil, errors.ErrUnsupported
+			c.expires = time.Now().Add(missingTablesTTL)
+			return nil
 		}
 	}
 
@@ -123,5 +114,13 @@ func (c *throttlesCache) read(ctx context.Context) ([]reachedLimit, error) {
 		err = scan(&t.consumer, &t.limit, &t.microsSinceLastStart)
 		return t, err
 	}
-	return optional.Query(ctx, c.statements, "limited", []any{throttledFor.Microseconds()}, scanThrottle)
+	c.reachedLimits, err = sqlrun.Query(ctx, c.statements, "limited", []any{throttledFor.Microseconds()}, scanThrottle)
+	c.tablesExist.Store(err == nil)
+	if err != nil {
+		return err
+	}
+
+	// Expire well within throttledFor, so that the cache lags the records by at most half of that period.
+	c.expires = time.Now().Add(throttledFor / 2)
+	return nil
 }

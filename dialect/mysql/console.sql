@@ -34,7 +34,7 @@ LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
         OR o.ordering_key = s.ordering_key AND (o.due_at < s.due_at OR o.due_at = s.due_at AND o.seq < s.seq))
 
 -- A FROM clause for the inbox_stored rows o of the consumer k.consumer that are in state {1}, earliest
--- due time first. It needs the indexes of migration 5.
+-- due time first.
 -- part: by_time
 {anew {1} AS state}
            STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_time)
@@ -46,15 +46,11 @@ LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
 NULLIF(LEAST(COALESCE({1}, {now} + 1), COALESCE(keyed.since, {now} + 1), {now} + 1), {now} + 1)
 
 -- name: inbox_overview
-{inbox_overview (SELECT o.due_at FROM {by_time 'accepted'} LIMIT 1)};
-
--- The body of inbox_overview. {1} is the earliest due time in the queue k.
--- part: inbox_overview
 {whole} {select_deep} k.consumer,
        {at_most {free 'accepted'} AND o.due_at <= k.now} + COALESCE(keyed.due, 0),
        COALESCE((SELECT 1001 FROM {later} LIMIT 1000, 1), (SELECT COUNT(*) FROM {later})) + COALESCE(keyed.later, 0),
        {at_most {free 'leased'}} + {at_most {keyed 'leased'}},
-       {since {1}}, COALESCE(keyed.due + keyed.later, 0) >= $1
+       {since (SELECT o.due_at FROM {by_time 'accepted'} LIMIT 1)}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT k.consumer, k.now FROM {queues} UNION SELECT k.consumer, k.now FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}) AS k
 LEFT JOIN (
     SELECT consumer, SUM(due_at <= now) AS due, SUM(due_at > now) AS later, MIN(due_at) AS since FROM (
@@ -68,11 +64,7 @@ LEFT JOIN (
 (SELECT state, seq, due_at FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE ordering_key >= '' AND state = {1})
 
 -- name: outbox_overview
-{outbox_overview (SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' ORDER BY due_at LIMIT 1)};
-
--- The body of outbox_overview. {1} is the earliest due time.
--- part: outbox_overview
-SELECT free.n + COALESCE(keyed.due, 0), later.n + COALESCE(keyed.later, 0), leased.n + COALESCE(keyed.leased, 0), {since {1}}, COALESCE(keyed.due + keyed.later, 0) >= $1
+SELECT free.n + COALESCE(keyed.due, 0), later.n + COALESCE(keyed.later, 0), leased.n + COALESCE(keyed.leased, 0), {since (SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' ORDER BY due_at LIMIT 1)}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT COUNT(*) AS n, MIN(due_at) AS since FROM (
           SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_due)
           WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= {now} ORDER BY due_at, seq LIMIT $1) AS c) AS free
@@ -125,21 +117,28 @@ JOIN (SELECT false AS ended UNION ALL SELECT true) AS e ON NOT e.ended OR g.plac
 LEFT JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq AND NOT e.ended
 WHERE (e.ended OR (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0))
 
--- part: finished
-FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FROM (
-          SELECT seq, finished_at AS at FROM {1} FORCE INDEX ({1}_finished)
-          WHERE state = $1 AND (finished_at < $6 OR finished_at = $6 AND seq < $7) AND finished_at <= {now} - $5
-          ORDER BY finished_at DESC, seq DESC LIMIT $8) AS l) AS g
-{asked {1}}
+-- The first $8 rows of the FROM and WHERE clauses {1} that precede the cursor $6 and $7, and have the
+-- minimum age $5.
+-- part: finished_before
+(SELECT seq, finished_at AS at FROM {1}
+     AND (finished_at < $6 OR finished_at = $6 AND seq < $7) AND finished_at <= {now} - $5 ORDER BY finished_at DESC, seq DESC LIMIT $8)
+
+-- A FROM clause for the $8 latest rows g of the pages {1}.
+-- part: latest
+FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FROM ({1} ORDER BY at DESC, seq DESC LIMIT $8) AS l) AS g
 
 -- name: inbox_finished
-SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL
-{finished inbox_stored} AND (e.ended OR (LENGTH($2) = 0 OR o.consumer = $2) AND (o.state <> 'dead' OR {taken o.consumer, o.message_id} IS NULL))
+SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT NULL
+{latest {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1 AND stripped = false}
+    UNION ALL {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE $1 = 'processed' AND state = 'canceled' AND stripped = false}}
+{asked inbox_stored} AND (e.ended OR (LENGTH($2) = 0 OR o.consumer = $2) AND (o.state <> 'dead' OR {taken o.consumer, o.message_id} IS NULL))
 ORDER BY g.at DESC, g.seq DESC;
 
 -- name: outbox_finished
-SELECT g.seq, '', {shown}, g.at, NULL
-{finished outbox_messages} AND (e.ended OR LENGTH($2) = 0)
+SELECT g.seq, '', {shown}, g.at, NULL, o.erased_at IS NOT NULL
+{latest {finished_before outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = $1}
+    UNION ALL {finished_before outbox_messages FORCE INDEX (outbox_messages_finished) WHERE $1 = 'forwarded' AND state = 'canceled'}}
+{asked outbox_messages} AND (e.ended OR LENGTH($2) = 0)
 ORDER BY g.at DESC, g.seq DESC;
 
 -- A derived table k with the queues of the consumer $2, or of all consumers if $2 is empty. Retry
@@ -161,10 +160,8 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT
 {asked {1}}
 
 -- Lists unfinished stored messages, earliest due time first. See postgres/console.sql for the
--- arguments and columns. To limit each queue to $8 rows without an ordering key, it looks up the
--- row at offset $8 and selects the rows that sort before it.
---
--- It treats rows with and without an ordering key alike.
+-- arguments and columns. To limit each queue to $8 rows, it looks up the row at offset $8 and selects
+-- the rows that sort before it.
 -- name: inbox_open
 {whole} WITH found AS (
     SELECT o.seq, o.due_at
@@ -173,15 +170,11 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT
     STRAIGHT_JOIN {by_time $1} AND {wanted} AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
     {ranged NULL, NULL}
 )
-{inbox_page};
-
--- The result of inbox_open for the rows in the CTE named found.
--- part: inbox_page
 {select_deep} g.seq, COALESCE(o.consumer, ''), COALESCE(o.topic, ''), COALESCE(o.message_id, ''),
        IF(o.state = 'accepted' AND o.rejections > 0
               AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id) IS NOT NULL,
           'recorded', COALESCE(o.state, '')),
-       COALESCE(o.rejections, 0), COALESCE(o.last_error, ''), g.at, o.lease_until
+       COALESCE(o.rejections, 0), COALESCE(o.last_error, ''), g.at, o.lease_until, false
 {first_due inbox_stored}
 ORDER BY g.at, g.seq;
 
@@ -194,11 +187,7 @@ WITH found AS (
     SELECT o.seq, o.due_at FROM outbox_messages AS o FORCE INDEX (outbox_messages_time)
     WHERE o.state = $1 AND {wanted_of_outbox} ORDER BY o.due_at, o.seq LIMIT $8
 )
-{outbox_page};
-
--- The result of outbox_open for the rows in the CTE named found.
--- part: outbox_page
-SELECT g.seq, '', {shown}, g.at, o.lease_until
+SELECT g.seq, '', {shown}, g.at, o.lease_until, false
 {first_due outbox_messages} AND (e.ended OR LENGTH($2) = 0)
 ORDER BY g.at, g.seq;
 
@@ -210,7 +199,7 @@ SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer D
 -- message ID, because InnoDB appends the primary key to every secondary index.
 -- name: inbox_failed
 SELECT COALESCE(o.seq, r.seq, 0), g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''),
-       g.at, COALESCE(o.due_at, r.due_at)
+       g.at, COALESCE(o.due_at, r.due_at), false
 FROM ({numbered_by_name} FROM (
           SELECT consumer, message_id, last_failed_at AS at FROM inbox_failures FORCE INDEX (inbox_failures_age)
           WHERE (last_failed_at < $5 OR last_failed_at = $5 AND (consumer < $6 OR consumer = $6 AND message_id < $7)) AND last_failed_at <= {now} - $4
@@ -224,25 +213,29 @@ WHERE e.ended OR (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.to
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
 -- name: inbox_handled
-SELECT 0, g.consumer, '', g.message_id, IF(e.ended, '', 'handled'), 0, '', g.at, NULL
+SELECT 0, g.consumer, '', g.message_id, IF(e.ended, '', IF(o.state = 'canceled' OR r.state = 'canceled', 'canceled', 'handled')), 0, '',
+       g.at, NULL, COALESCE(o.erased_at, r.erased_at) IS NOT NULL
 FROM ({numbered_by_name} FROM (
           SELECT consumer, message_id, recorded_at AS at FROM inbox_messages FORCE INDEX (inbox_messages_age)
           WHERE state = 'p' AND recorded_at > {now} - 86400000000 AND (recorded_at < $2 OR recorded_at = $2 AND (consumer < $3 OR consumer = $3 AND message_id < $4))
           ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT $5) AS l) AS g
 {and_end $5}
+LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.message_id
+LEFT JOIN inbox_stored AS r FORCE INDEX (inbox_stored_id) ON r.consumer = {retry_queue g.consumer} AND r.message_id = g.message_id
 WHERE e.ended OR LENGTH($1) = 0 OR g.consumer = $1
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
+-- The columns of inbox_row and outbox_row after the consumer. {1} is the finish time.
 -- part: detail
-{shown}, o.due_at, o.lease_until,
+{shown}, o.due_at, o.lease_until, o.erased_at IS NOT NULL,
        o.tenant_id, COALESCE(o.idempotency_key, ''), COALESCE(o.ordering_key, ''), COALESCE(o.content_type, ''), COALESCE(o.source, ''),
-       COALESCE(o.lease_owner, ''), o.metadata, o.occurred_at, o.finished_at, LENGTH(o.payload), CASE WHEN $2 THEN o.payload END
+       COALESCE(o.lease_owner, ''), o.metadata, o.occurred_at, {1}, LENGTH(o.payload), CASE WHEN $2 THEN o.payload END
 
 -- name: inbox_row
-SELECT o.seq, o.consumer, {detail} FROM inbox_stored AS o WHERE o.seq = $1;
+SELECT o.seq, o.consumer, {detail IF(o.stripped, NULL, o.finished_at)} FROM inbox_stored AS o WHERE o.seq = $1;
 
 -- name: outbox_row
-SELECT o.seq, '', {detail} FROM outbox_messages AS o WHERE o.seq = $1;
+SELECT o.seq, '', {detail o.finished_at} FROM outbox_messages AS o WHERE o.seq = $1;
 
 -- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
 -- name: inbox_last

@@ -33,17 +33,18 @@ FROM g LEFT JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 {select_deep} g.seq, '', {contents}
 FROM g LEFT JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 
+-- {1} is the condition for returning a time.
 -- part: progress
-o.rejections, COALESCE(o.last_error, ''), COALESCE(o.finished_at, o.due_at), NULL
+o.rejections, COALESCE(o.last_error, ''), CASE WHEN {1} THEN COALESCE(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL
 
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
-       CASE WHEN o.state <> 'processed' AND {taken {owner o.consumer}, o.message_id} = 'p' THEN 'processed' ELSE o.state END,
-       {progress}
+       CASE WHEN o.state NOT IN ('processed', 'canceled') AND {taken {owner o.consumer}, o.message_id} = 'p' THEN 'processed' ELSE o.state END,
+       {progress NOT o.stripped}
 FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
 
 -- name: outbox_newest
-SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
+SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
 
 -- name: clock

@@ -47,6 +47,10 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
 -- name: inbox_unfinished
 SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1;
 
+-- Returns the sequence numbers of the canceled rows.
+-- name: inbox_canceled
+SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = 'canceled';
+
 -- Returns the sequence numbers of the rows that may be the originals of edited messages.
 -- name: inbox_originals
 {whole} {select_deep} o.seq FROM (SELECT consumer FROM {queues} WHERE consumer LIKE '% (as it was %') AS q

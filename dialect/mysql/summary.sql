@@ -18,17 +18,14 @@
     ON o.topic = CONCAT(k.topic, a.nothing) AND o.state = a.state AND o.ordering_key <=> a.no_key LIMIT 1), 0)
 FROM topics AS k
 UNION ALL
-{keyed_backlog};
-
--- part: topics_after
-{anew '' AS nothing} STRAIGHT_JOIN outbox_messages FORCE INDEX (outbox_messages_topic) ON topic > CONCAT({1}, a.nothing)
-
--- part: keyed_backlog
 SELECT topic, head, {now} - MIN(due_at) FROM (
     SELECT topic, state, due_at, FIRST_VALUE(topic) OVER (PARTITION BY lane ORDER BY seq) AS head FROM (
         SELECT topic, state, due_at, lane, seq FROM outbox_messages FORCE INDEX (outbox_messages_order)
         WHERE lane >= '' ORDER BY lane, seq LIMIT $1) AS keyed) AS o
-WHERE state = 'pending' AND due_at <= {now} GROUP BY topic, head
+WHERE state = 'pending' AND due_at <= {now} GROUP BY topic, head;
+
+-- part: topics_after
+{anew '' AS nothing} STRAIGHT_JOIN outbox_messages FORCE INDEX (outbox_messages_topic) ON topic > CONCAT({1}, a.nothing)
 
 -- name: last_published
 SELECT MAX(finished_at) FROM (

@@ -85,34 +85,44 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
                             ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
     WHERE state = 'pending' AND due_at > statement_timestamp()) AS c;
 
--- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
+-- The first $8 rows of the query {1} that precede the cursor $6 and $7, and have the minimum age $5.
+-- part: finished_before
+({1}
+       AND (finished_at, seq) < ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
+       AND finished_at <= statement_timestamp() - $5::bigint * interval '1 microsecond'
+     ORDER BY finished_at DESC, seq DESC LIMIT $8::int)
+
+-- part: finished_columns
+seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
+
+-- Lists processed or dead stored messages, newest first. The processed ones include the canceled ones,
+-- and omit stripped rows, which have no content to search. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
 -- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
--- finish time and lease expiry.
+-- finish time, lease expiry, and whether the message was erased.
 --
 -- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 minimum age in
 -- microseconds, $6 and $7 cursor (time and sequence number), $8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
-    WHERE state = $1::text AND state IN ('processed', 'dead')
-      AND (finished_at, seq) < ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
-      AND finished_at <= statement_timestamp() - $5::bigint * interval '1 microsecond'
+    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE state = $1::text AND NOT stripped}
+    UNION ALL
+    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE $1::text = 'processed' AND state = 'canceled' AND NOT stripped}
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint
+       (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL
 FROM looked AS o
 WHERE ($2::text = '' OR o.consumer = $2::text) AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
   AND (o.state <> 'dead' OR NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0))
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
 -- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
 -- the index on the due time. In each queue, it examines at most 10,000 running messages with an
--- ordering key, and as many without. Without migration 5, the first limit includes unclaimed messages.
+-- ordering key, and as many without.
 --
 -- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
 -- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
@@ -122,7 +132,36 @@ ORDER BY at DESC, seq DESC;
 -- are not yet due and false for due messages, $6 and $7 cursor (time and sequence number), $8 scan
 -- limit, $9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
-{inbox_open {keyed_page SELECT s.consumer, {open_columns} FROM inbox_stored AS s WHERE s.consumer = k.consumer AND s.state = $1::text AND {open_keyed s}}};
+WITH looked AS MATERIALIZED (
+    SELECT o.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
+        (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
+         WHERE s.consumer = k.consumer AND $1::text = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
+           AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() END), $7::bigint)
+           AND s.due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
+         ORDER BY s.due_at, s.seq LIMIT $8::int)
+        UNION ALL
+        (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
+         WHERE s.consumer = k.consumer AND $1::text = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
+        UNION ALL
+        {keyed_page SELECT s.consumer, {open_columns} FROM inbox_stored AS s WHERE s.consumer = k.consumer AND s.state = $1::text AND {open_keyed s}}
+    ) AS o
+    WHERE ($2::text = '' OR k.consumer IN ($2::text, $2::text || $9::text)) AND ($9::text <> '' OR NOT ({is_retry_queue k.consumer}))
+      AND o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
+      AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
+    ORDER BY o.due_at, o.seq LIMIT $8::int
+)
+SELECT o.seq, o.consumer, o.topic, o.message_id,
+       CASE WHEN o.state = 'accepted' AND o.rejections > 0
+                 AND EXISTS (SELECT FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id OFFSET 0)
+            THEN 'recorded' ELSE o.state END,
+       o.rejections, coalesce(o.last_error, ''),
+       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint, false
+FROM looked AS o
+WHERE ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
+UNION ALL
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL, false
+ FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
+ORDER BY at, seq;
 
 -- part: open_columns
 s.seq, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until
@@ -144,39 +183,6 @@ $1::text <> 'leased'
   AND {free_at s} <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
   AND ((least(s.due_at, '9999-12-31 23:59:59.999999'), s.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)) IS TRUE
 
--- The body of inbox_open. {1} selects rows with an ordering key.
--- part: inbox_open
-WITH looked AS MATERIALIZED (
-    SELECT o.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
-        (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
-         WHERE s.consumer = k.consumer AND $1::text = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
-           AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() END), $7::bigint)
-           AND s.due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
-         ORDER BY s.due_at, s.seq LIMIT $8::int)
-        UNION ALL
-        (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
-         WHERE s.consumer = k.consumer AND $1::text = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
-        UNION ALL
-        {1}
-    ) AS o
-    WHERE ($2::text = '' OR k.consumer IN ($2::text, $2::text || $9::text)) AND ($9::text <> '' OR NOT ({is_retry_queue k.consumer}))
-      AND o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
-      AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
-    ORDER BY o.due_at, o.seq LIMIT $8::int
-)
-SELECT o.seq, o.consumer, o.topic, o.message_id,
-       CASE WHEN o.state = 'accepted' AND o.rejections > 0
-                 AND EXISTS (SELECT FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id OFFSET 0)
-            THEN 'recorded' ELSE o.state END,
-       o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint
-FROM looked AS o
-WHERE ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
-UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL
- FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
-ORDER BY at, seq
-
 -- Sorts those rows of rest whose time {1} is among the newest. PostgreSQL 12 would otherwise sort all
 -- rows to break the ties.
 -- part: looked
@@ -188,8 +194,8 @@ looked AS MATERIALIZED (
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time. If the message is awaiting a retry in inbox_stored, the first column is its sequence number
--- and the last column is its due time. Otherwise they are 0 and NULL.
+-- time. If the message is awaiting a retry in inbox_stored, its sequence number is returned, and its
+-- due time instead of the lease expiry. Otherwise they are 0 and NULL.
 --
 -- $1 consumer or '', $2 topic or '', $3 error substring or '', $4 minimum age in microseconds, $5
 -- to $7 cursor (time, consumer and message ID), $8 scan limit.
@@ -200,19 +206,20 @@ WITH rest AS NOT MATERIALIZED (
       AND (last_failed_at, consumer, message_id) < ('epoch'::timestamptz + $5::bigint * interval '1 microsecond', $6::text, $7::text)
       AND last_failed_at <= statement_timestamp() - $4::bigint * interval '1 microsecond'
 ), newest AS (SELECT last_failed_at FROM rest ORDER BY 1 DESC LIMIT $8::int), {looked last_failed_at}
-SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due
+SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due, false
 FROM looked AS f LEFT JOIN LATERAL (
     SELECT s.seq, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1) AS o ON true
 WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text) AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
 UNION ALL
-(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM last_failed_at) * 1000000)::bigint, NULL
+(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM last_failed_at) * 1000000)::bigint, NULL, false
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
 -- Lists the inbox rows of messages processed in the last 24 hours, newest first. The columns are
--- those of inbox_finished, but only the consumer, message ID, state and time are filled in.
+-- those of inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
+-- cancellation or erasure is recorded in the stored message, which can be in either of the consumer's queues.
 -- Arguments: $1 consumer or '', $2 to $4 cursor (time, consumer and message ID), $5 scan limit.
 -- name: inbox_handled
 WITH rest AS NOT MATERIALIZED (
@@ -220,46 +227,46 @@ WITH rest AS NOT MATERIALIZED (
     WHERE state = 'p' AND recorded_at > statement_timestamp() - interval '24 hours' AND recorded_at <= 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
       AND (recorded_at, consumer, message_id) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3::text, $4::text)
 ), newest AS (SELECT recorded_at FROM rest ORDER BY 1 DESC LIMIT $5::int), {looked recorded_at}
-SELECT 0::bigint, consumer, '', message_id, 'handled', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint AS at, NULL::bigint
-FROM looked WHERE $1::text = '' OR consumer = $1::text
+SELECT 0::bigint, h.consumer, '', h.message_id, CASE WHEN s.canceled THEN 'canceled' ELSE 'handled' END, 0, '',
+       (extract(epoch FROM h.recorded_at) * 1000000)::bigint AS at, NULL::bigint, coalesce(s.erased, false)
+FROM looked AS h CROSS JOIN LATERAL (
+    SELECT bool_or(o.state = 'canceled') AS canceled, bool_or(o.erased_at IS NOT NULL) AS erased FROM inbox_stored AS o
+    WHERE o.consumer IN (h.consumer, {retry_queue h.consumer}) AND o.message_id = h.message_id) AS s
+WHERE $1::text = '' OR h.consumer = $1::text
 UNION ALL
-(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint, NULL
+(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint, NULL, false
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $5::int - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
 -- Returns one stored message in any state. Arguments: $1 sequence number, $2 whether to include the
--- payload.
+-- payload. A stripped row has no finish time here, because it may only record the erasure of a message
+-- that was never stored.
 -- name: inbox_row
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
+       o.erased_at IS NOT NULL, o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
        o.metadata, (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
-       (extract(epoch FROM o.finished_at) * 1000000)::bigint, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
+       CASE WHEN NOT o.stripped THEN (extract(epoch FROM o.finished_at) * 1000000)::bigint END, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = $1::bigint;
 
--- Lists published or dead outbox messages, newest first. The statements outbox_finished,
+-- Lists dead, or published and canceled, outbox messages, newest first. The statements outbox_finished,
 -- outbox_open and outbox_row have the same arguments and columns as their inbox_ counterparts. The
 -- consumer column is empty, because outbox messages have no consumer.
 -- name: outbox_finished
 WITH looked AS MATERIALIZED (
-    SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
-    WHERE state = $1::text AND state IN ('forwarded', 'dead')
-      AND (finished_at, seq) < ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
-      AND finished_at <= statement_timestamp() - $5::bigint * interval '1 microsecond'
+    {finished_before SELECT {finished_columns} FROM outbox_messages WHERE state = $1::text}
+    UNION ALL
+    {finished_before SELECT {finished_columns} FROM outbox_messages WHERE $1::text = 'forwarded' AND state = 'canceled'}
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
-SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL
 FROM looked AS o
 WHERE $2::text = '' AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
-{outbox_open {keyed_page SELECT {open_columns} FROM outbox_messages AS s WHERE s.state = $1::text AND {open_keyed s}}};
-
--- The body of outbox_open. {1} selects rows with an ordering key.
--- part: outbox_open
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
@@ -271,25 +278,25 @@ WITH looked AS MATERIALIZED (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
          WHERE $1::text = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
-        {1}
+        {keyed_page SELECT {open_columns} FROM outbox_messages AS s WHERE s.state = $1::text AND {open_keyed s}}
     ) AS o
     WHERE o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
       AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
     ORDER BY o.due_at, o.seq LIMIT $8::int
 )
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint
+       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint, false
 FROM looked AS o
 WHERE $2::text = '' AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL, false
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
-ORDER BY at, seq
+ORDER BY at, seq;
 
 -- name: outbox_row
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
+       o.erased_at IS NOT NULL, o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
        o.metadata, (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
 FROM outbox_messages AS o WHERE o.seq = $1::bigint;

@@ -27,25 +27,27 @@ SELECT g.seq, coalesce(o.consumer, ''), {contents}
 SELECT g.seq, '', {contents}
 {within_bytes outbox_messages};
 
+-- {1} is the condition for returning a time.
 -- part: progress
 o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM least(greatest(coalesce(o.finished_at, o.due_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint, NULL::bigint
+       CASE WHEN {1} THEN (extract(epoch FROM least(greatest(coalesce(o.finished_at, o.due_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint END,
+       NULL::bigint, o.erased_at IS NOT NULL
 
 -- Lists the stored messages in any state, highest number first. It returns the columns of
--- inbox_finished in console.sql, with the due time for an unfinished message. The state is 'processed'
--- if another delivery of the message was processed.
+-- inbox_finished in console.sql, with the due time for an unfinished message, and no time for a stripped
+-- row. The state is 'processed' if another delivery of the message was processed.
 --
 -- Arguments: $1 sequence number before which the page starts, $2 page size.
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
-       CASE WHEN o.state <> 'processed'
+       CASE WHEN o.state NOT IN ('processed', 'canceled')
                  AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) = 'p'
             THEN 'processed' ELSE o.state END,
-       {progress}
+       {progress NOT o.stripped}
 FROM (SELECT * FROM inbox_stored WHERE seq < $1::bigint ORDER BY seq DESC LIMIT $2::int) AS o ORDER BY o.seq DESC;
 
 -- name: outbox_newest
-SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
+SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o WHERE o.seq < $1::bigint ORDER BY o.seq DESC LIMIT $2::int;
 
 -- Returns the current time.

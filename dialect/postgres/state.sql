@@ -56,6 +56,10 @@ SELECT o.seq FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     (SELECT seq FROM inbox_stored WHERE consumer = k.consumer AND (state = $1::text) IS TRUE AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
      ORDER BY ordering_key, seq)) AS o;
 
+-- Returns the sequence numbers of the canceled rows.
+-- name: inbox_canceled
+SELECT seq FROM inbox_stored WHERE state = 'canceled' AND finished_at IS NOT NULL ORDER BY stripped, finished_at, seq;
+
 -- Returns the sequence numbers of the rows that may be the originals of edited messages.
 -- name: inbox_originals
 SELECT o.seq FROM (SELECT consumer FROM {consumers_of inbox_stored} AS q WHERE consumer LIKE '% (as it was %' OFFSET 0) AS k

@@ -7,17 +7,12 @@
 --
 -- Times are passed as microseconds since 1970.
 
--- Whether the index {1} of migration 5 exists. These statements check that themselves, which
--- saves the console a query.
--- part: has
-EXISTS (SELECT 1 FROM sqlite_master WHERE name = trim('{1}', '"'))
-
 -- Counts the messages in each queue of inbox_stored for the console. One statement covers all
 -- queues, because the console polls it. Each count examines at most ?1 rows.
 --
 -- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
--- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
--- consumer that appears only in inbox_messages gets a row with zero counts.
+-- oldest due message; and false, because no scan covers several counts here. A consumer that appears
+-- only in inbox_messages gets a row with zero counts.
 --
 -- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
 -- missed any. That count therefore stops at 1,001 messages without an ordering key.
@@ -28,48 +23,17 @@ WITH RECURSIVE {queues}, taking(consumer) AS (
     SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
 ), named(consumer) AS MATERIALIZED (
     SELECT name FROM queues WHERE name IS NOT NULL UNION SELECT consumer FROM taking WHERE consumer IS NOT NULL
-), queue AS MATERIALIZED (
-    SELECT k.consumer,
-           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
-           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT 1001)) AS later,
-           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL LIMIT ?1)) AS leased,
-           (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY o.due_at, o.seq LIMIT 1) AS since,
-           (SELECT json_array(count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
-                              count(*) FILTER (WHERE c.state = 'leased'), min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*))
-            FROM (SELECT o.state, o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
-                  ORDER BY o.ordering_key, o.seq LIMIT ?1) AS c) AS keyed
-    FROM named AS k WHERE NOT {has inbox_stored_keyed}
 )
-SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue
-UNION ALL
 SELECT k.consumer, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at <= {now} LIMIT ?1},
        {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at > {now} LIMIT 1001},
        {count_inbox o.consumer = k.consumer AND o.state = 'leased' LIMIT ?1}, {oldest_inbox k.consumer}, false
-FROM named AS k WHERE {has inbox_stored_keyed};
+FROM named AS k;
 
 -- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
 -- the columns of inbox_overview, except for the queue name.
 -- name: outbox_overview
-WITH keyed AS MATERIALIZED (
-    SELECT state, due_at FROM outbox_messages
-    WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1
-)
-SELECT (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1))
-           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1))
-           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL LIMIT ?1))
-           + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT min(due_at) FROM (
-           SELECT * FROM (SELECT due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY due_at, seq LIMIT 1)
-           UNION ALL
-           SELECT due_at FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
-       (SELECT count(*) FROM keyed) >= ?1
-WHERE NOT {has outbox_messages_keyed}
-UNION ALL
 SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count_outbox o.state = 'pending' AND o.due_at > {now} LIMIT ?1},
-       {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false
-WHERE {has outbox_messages_keyed};
+       {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false;
 
 -- For each queue, counts the messages that are not yet due. Returns the queue, the number of
 -- scheduled messages (which have never failed), the number of retrying messages, and how many of
@@ -84,11 +48,7 @@ WITH RECURSIVE {queues}, counted AS MATERIALIZED (
                        ORDER BY o.due_at, o.seq LIMIT ?1) AS free
         UNION ALL
         SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state = 'accepted' AND {has_key o} AND o.due_at > {now}
-                       ORDER BY o.due_at, o.seq LIMIT iif({has inbox_stored_keyed}, ?1, 0))
-        UNION ALL
-        SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
-                                ORDER BY o.ordering_key, o.seq LIMIT iif({has inbox_stored_keyed}, 0, ?1)) AS keyed
-        WHERE state = 'accepted' AND due_at > {now}) AS c) AS n
+                       ORDER BY o.due_at, o.seq LIMIT ?1)) AS c) AS n
     FROM queues AS k WHERE k.name IS NOT NULL
 )
 SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted;
@@ -102,45 +62,46 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
                    ORDER BY o.due_at, o.seq LIMIT ?1) AS free
     UNION ALL
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND {has_key o} AND o.due_at > {now}
-                   ORDER BY o.due_at, o.seq LIMIT iif({has outbox_messages_keyed}, ?1, 0))
-    UNION ALL
-    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL
-                            ORDER BY o.ordering_key, o.seq LIMIT iif({has outbox_messages_keyed}, 0, ?1)) AS keyed
-    WHERE state = 'pending' AND due_at > {now}) AS c;
+                   ORDER BY o.due_at, o.seq LIMIT ?1)) AS c;
 
--- The first ?8 rows of the query {1} that precede the cursor ?6 and ?7, and have the minimum age ?5.
+-- The rows of the query {1} that precede the cursor ?6 and ?7, and have the minimum age ?5.
 -- SQLite seeks to only one upper bound, and ignores the sequence number in a row value. The rows with
 -- the cursor's time therefore need their own query.
 -- part: finished_before
 {1} AND finished_at = iif(?6 <= {now} - ?5, ?6, NULL) AND seq < ?7
     UNION ALL
     {1} AND finished_at < min(?6, {now} - ?5 + 1)
-    ORDER BY finished_at DESC, seq DESC LIMIT ?8
 
--- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
+-- part: finished_columns
+seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
+
+-- Lists processed or dead stored messages, newest first. The processed ones include the canceled ones,
+-- and omit stripped rows, which have no content to search. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
 -- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
--- finish time and lease expiry.
+-- finish time, lease expiry, and whether the message was erased.
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 minimum age in
 -- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    {finished_before SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
-    WHERE state = ?1 AND state IN ('processed', 'dead')}
+    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
+    UNION ALL
+    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE ?1 = 'processed' AND state = 'canceled' AND stripped = 0}
+    ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL
 FROM looked AS o
 WHERE (?2 = '' OR o.consumer = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
   AND (o.state <> 'dead' OR NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id))
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
 
 -- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
 -- the index on the due time. In each queue, it examines at most 10,000 running messages without an
--- ordering key. Without migration 5, it also examines at most 10,000 messages with one.
+-- ordering key.
 --
 -- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
 -- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
@@ -162,11 +123,7 @@ WITH RECURSIVE {queues}, looked AS MATERIALIZED (
         SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
          WHERE s.consumer = k.name AND ?1 = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
         UNION ALL
-        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = k.name AND {keyed_page} LIMIT iif({has inbox_stored_keyed}, ?8, 0))
-        UNION ALL
-        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
-         WHERE s.consumer = k.name AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL
-         ORDER BY s.ordering_key, s.seq LIMIT iif({has inbox_stored_keyed}, 0, 10000))
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = k.name AND {keyed_page} LIMIT ?8)
     ))) AS found CROSS JOIN inbox_stored AS o
     WHERE {seq o} = found.value AND (?2 = '' OR k.name IN (?2, ?2 || ?9)) AND (?9 <> '' OR NOT ({is_retry_queue k.name}))
       AND o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
@@ -177,11 +134,11 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state = 'accepted' AND o.rejections > 0
                  AND EXISTS (SELECT 1 FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
             THEN 'recorded' ELSE o.state END,
-       o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until
+       o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until, false
 FROM looked AS o
 WHERE (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
 -- The rows s after the cursor that have an ordering key, in the order of inbox_open and outbox_open.
@@ -192,8 +149,8 @@ s.state = ?1 AND {has_key s} AND s.due_at >= iif(?5 AND ?1 <> 'leased', max(?6, 
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time. If the message is awaiting a retry in inbox_stored, the first column is its sequence number
--- and the last column is its due time. Otherwise they are 0 and NULL.
+-- time. If the message is awaiting a retry in inbox_stored, its sequence number is returned, and its
+-- due time instead of the lease expiry. Otherwise they are 0 and NULL.
 --
 -- ?1 consumer or '', ?2 topic or '', ?3 error substring or '', ?4 minimum age in microseconds, ?5
 -- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
@@ -206,19 +163,20 @@ WITH looked AS MATERIALIZED (
       AND (+last_failed_at, consumer, message_id) < (?5, ?6, ?7)
     ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT ?8
 )
-SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at
+SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at, false
 FROM looked AS f LEFT JOIN inbox_stored AS o ON {seq o} = (
     SELECT s.seq FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1)
 WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
 UNION ALL
-SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NULL
+SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NULL, false
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
 -- Lists the inbox rows of messages processed in the last 24 hours, newest first. The columns are
--- those of inbox_finished, but only the consumer, message ID, state and time are filled in.
+-- those of inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
+-- cancellation or erasure is recorded in the stored message, which can be in either of the consumer's queues.
 -- Arguments: ?1 consumer or '', ?2 to ?4 cursor (time, consumer and message ID), ?5 scan limit.
 -- name: inbox_handled
 WITH looked AS MATERIALIZED (
@@ -227,36 +185,43 @@ WITH looked AS MATERIALIZED (
       AND (recorded_at, consumer, message_id) < (?2, ?3, ?4)
     ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT ?5
 )
-SELECT 0, consumer, '', message_id, 'handled', 0, '', recorded_at AS at, NULL
-FROM looked WHERE ?1 = '' OR consumer = ?1
+SELECT 0, h.consumer AS consumer, '', h.message_id AS message_id, iif('canceled' IN (o.state, r.state), 'canceled', 'handled'), 0, '',
+       h.recorded_at AS at, NULL, coalesce(o.erased_at, r.erased_at) IS NOT NULL
+FROM looked AS h
+LEFT JOIN inbox_stored AS o ON {seq o} = (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = h.consumer AND s.message_id = h.message_id)
+LEFT JOIN inbox_stored AS r ON {seq r} = (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = {retry_queue h.consumer} AND s.message_id = h.message_id)
+WHERE ?1 = '' OR h.consumer = ?1
 UNION ALL
-SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL
+SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL, false
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?5 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
 -- Returns one stored message in any state. Arguments: ?1 sequence number, ?2 whether to include the
--- payload.
+-- payload. A stripped row has no finish time here, because it may only record the erasure of a message
+-- that was never stored.
 -- name: inbox_row
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       o.due_at, o.lease_until,
+       o.due_at, o.lease_until, o.erased_at IS NOT NULL,
        o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
        o.metadata, o.occurred_at,
-       o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
+       iif(o.stripped, NULL, o.finished_at), length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = ?1;
 
--- Lists published or dead outbox messages, newest first. The statements outbox_finished,
+-- Lists dead, or published and canceled, outbox messages, newest first. The statements outbox_finished,
 -- outbox_open and outbox_row have the same arguments and columns as their inbox_ counterparts. The
 -- consumer column is empty, because outbox messages have no consumer.
 -- name: outbox_finished
 WITH looked AS MATERIALIZED (
-    {finished_before SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
-    WHERE state = ?1 AND state IN ('forwarded', 'dead')}
+    {finished_before SELECT {finished_columns} FROM outbox_messages WHERE state = ?1}
+    UNION ALL
+    {finished_before SELECT {finished_columns} FROM outbox_messages WHERE ?1 = 'forwarded' AND state = 'canceled'}
+    ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
-SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL
 FROM looked AS o
 WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
@@ -272,25 +237,22 @@ WITH looked AS MATERIALIZED (
          WHERE {by_index s} AND ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
         SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s
-         WHERE {keyed_page} LIMIT iif({has outbox_messages_keyed}, ?8, 0))
-        UNION ALL
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
-         WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT iif({has outbox_messages_keyed}, 0, 10000))
+         WHERE {keyed_page} LIMIT ?8)
     ) AS o
     WHERE o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
     ORDER BY o.due_at, o.seq LIMIT ?8
 )
-SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until, false
 FROM looked AS o
 WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
 -- name: outbox_row
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       o.due_at, o.lease_until,
+       o.due_at, o.lease_until, o.erased_at IS NOT NULL,
        o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
        o.metadata, o.occurred_at,
        o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END

@@ -25,19 +25,20 @@ FROM g LEFT JOIN inbox_stored AS o ON {seq o} = g.seq;
 SELECT g.seq, '', {contents}
 FROM g LEFT JOIN outbox_messages AS o ON {seq o} = g.seq;
 
+-- {1} is the condition for returning a time.
 -- part: progress
-o.rejections, coalesce(o.last_error, ''), coalesce(o.finished_at, o.due_at), NULL
+o.rejections, coalesce(o.last_error, ''), CASE WHEN {1} THEN coalesce(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL
 
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
-       CASE WHEN o.state <> 'processed'
+       CASE WHEN o.state NOT IN ('processed', 'canceled')
                  AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) = 'p'
             THEN 'processed' ELSE o.state END,
-       {progress}
+       {progress NOT o.stripped}
 FROM inbox_stored AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
 
 -- name: outbox_newest
-SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
+SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
 
 -- name: clock

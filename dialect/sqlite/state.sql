@@ -60,6 +60,10 @@ SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
     SELECT o.seq FROM inbox_stored AS o WHERE {by_index o} AND o.consumer = k.name
       AND +o.state = ?1 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT -1))) AS j;
 
+-- Returns the sequence numbers of the canceled rows.
+-- name: inbox_canceled
+SELECT seq FROM inbox_stored INDEXED BY inbox_stored_finished WHERE state = 'canceled' AND finished_at IS NOT NULL;
+
 -- Returns the sequence numbers of the rows that may be the originals of edited messages.
 -- name: inbox_originals
 WITH RECURSIVE {queues}

@@ -19,21 +19,18 @@ SELECT o.topic, coalesce((
        {now} - o.due_at
 FROM oldest CROSS JOIN outbox_messages AS o WHERE {seq o} = oldest.seq
 UNION ALL
-{keyed_backlog};
+SELECT topic, head, {now} - min(due_at) FROM (
+    SELECT topic, state, due_at, first_value(topic) OVER (PARTITION BY ordering_key ORDER BY seq) AS head FROM (
+        SELECT topic, state, due_at, ordering_key, seq FROM outbox_messages
+        WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1))
+WHERE state = 'pending' AND due_at <= {now} GROUP BY topic, head;
 
 -- The first topic that has an unclaimed row and meets the optional condition {1}.
 -- part: first_topic
 SELECT o.topic FROM outbox_messages AS o {sorted} WHERE o.finished_at IS NULL AND o.lease_token IS NULL {1} ORDER BY o.topic, o.ordering_key IS NULL LIMIT 1
 
--- part: keyed_backlog
-SELECT topic, head, {now} - min(due_at) FROM (
-    SELECT topic, state, due_at, first_value(topic) OVER (PARTITION BY ordering_key ORDER BY seq) AS head FROM (
-        SELECT topic, state, due_at, ordering_key, seq FROM outbox_messages
-        WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1))
-WHERE state = 'pending' AND due_at <= {now} GROUP BY topic, head
-
 -- name: last_published
 SELECT max(finished_at) FROM (
-    SELECT finished_at, attempt FROM outbox_messages WHERE state = 'forwarded' AND state IN ('forwarded', 'dead') AND finished_at <= {now}
+    SELECT finished_at, attempt FROM outbox_messages WHERE state = 'forwarded' AND finished_at <= {now}
     ORDER BY finished_at DESC, seq DESC LIMIT ?1)
 WHERE attempt > 0;

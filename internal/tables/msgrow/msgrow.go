@@ -1,4 +1,4 @@
-// Package msgrow reads the rows of console.sql and console_marks.sql, so that the console and the
+// Package msgrow reads the rows of console.sql and search.sql, so that the console and the
 // command line tool need not know the order of their columns.
 package msgrow
 
@@ -17,7 +17,11 @@ type Row struct {
 	LastError                      string
 	At                             time.Time // when the message finished, is due, or last failed
 	Until                          time.Time // the lease expiry; for a failure record, the due time of the retry
+	Erased                         bool
 }
+
+// Canceled reports whether the message was canceled.
+func (r Row) Canceled() bool { return r.State == "canceled" }
 
 // Scan reads a row of a list statement, such as outbox_finished.
 func Scan(scan sqlrun.Scan) (Row, error) { return scanRow(scan) }
@@ -25,7 +29,7 @@ func Scan(scan sqlrun.Scan) (Row, error) { return scanRow(scan) }
 // scanRow reads the columns of a [Row], and any further columns into more.
 func scanRow(scan sqlrun.Scan, more ...any) (r Row, err error) {
 	var at, until storage.Time
-	dest := []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, &at, &until}
+	dest := []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, &at, &until, &r.Erased}
 	err = scan(append(dest, more...)...)
 
 	r.At = at.UTC()
@@ -50,30 +54,5 @@ func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 
 	d.OccurredAt = occurred.UTC()
 	d.FinishedAt = finished.UTC()
-
-	// When a canceled or erased message expires, the purge "strips" its row: it removes the content, and sets the
-	// finish time to the Unix epoch. That value is not a real time, so it is reported as unknown.
-	if d.FinishedAt.Unix() == 0 {
-		d.FinishedAt = time.Time{}
-	}
-
 	return r, d, err
-}
-
-// Mark records that a message was canceled or erased. The state column of such a message says processed or
-// forwarded, so only its mark, a row in a separate table, shows that it was not delivered normally.
-type Mark struct{ Canceled, Erased bool }
-
-// Marked identifies a message that has a mark. Seq identifies a stored inbox message or an outbox message. A row of
-// inbox_messages has no number, so Queue and MessageID identify it.
-type Marked struct {
-	Seq              int64 // 0 for a row of inbox_messages
-	Queue, MessageID string
-	Mark
-}
-
-// ScanMarked reads a row of inbox_marks, outbox_marks or handled_marks.
-func ScanMarked(scan sqlrun.Scan) (m Marked, err error) {
-	err = scan(&m.Seq, &m.Queue, &m.MessageID, &m.Canceled, &m.Erased)
-	return m, err
 }

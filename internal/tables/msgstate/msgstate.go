@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -38,25 +37,24 @@ func FromColumn(stored string) inbox.State {
 
 // A Reader finds out why due messages of the inbox or the outbox are not claimed.
 type Reader struct {
-	box     storage.Box
-	feature *optional.Feature
-	pauses  *pauses.Table
+	box        storage.Box
+	statements *sqlrun.Runner
+	pauses     *pauses.Table
 }
 
 // NewReader returns a Reader for box. It does not query the database.
 func NewReader(work *uow.UnitOfWork, box storage.Box) *Reader {
 	return &Reader{
-		box:     box,
-		feature: optional.New(work, "state.sql"),
-		pauses:  pauses.NewTable(work, box),
+		box:        box,
+		statements: sqlrun.New(work, "state.sql"),
+		pauses:     pauses.NewTable(work, box),
 	}
 }
 
 // SetPausedAndBlocked sets Paused and Blocked in the pending elements of found. The state column cannot show either: a
 // pause is a row in another table, and a message is blocked by another message with its ordering key.
 //
-// It runs two queries if any element is pending. A field stays false if its table or statement is missing. A
-// nil Reader does nothing.
+// It runs two queries if any element is pending. A nil Reader does nothing.
 func (r *Reader) SetPausedAndBlocked(ctx context.Context, found []inbox.Finding) error {
 	var seqs []int64
 	for _, f := range found {
@@ -71,13 +69,13 @@ func (r *Reader) SetPausedAndBlocked(ctx context.Context, found []inbox.Finding)
 
 	// inbox_blocked and outbox_blocked return those of seqs that wait for another row with their ordering key.
 	statement := string(r.box) + "_blocked"
-	blocked, err := optional.Query(ctx, r.feature, statement, []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
-	if optional.IgnoreUnsupported(err) != nil {
+	blocked, err := sqlrun.Query(ctx, r.statements, statement, []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
+	if err != nil {
 		return fmt.Errorf("read ordering keys: %w", err)
 	}
 
 	paused, err := r.pauses.Pauses(ctx)
-	if optional.IgnoreUnsupported(err) != nil {
+	if err != nil {
 		return fmt.Errorf("read pauses: %w", err)
 	}
 

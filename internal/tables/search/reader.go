@@ -3,7 +3,6 @@ package search
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -59,20 +58,6 @@ func NewReader(work *uow.UnitOfWork, box storage.Box) *Reader {
 	return &Reader{db: sqlrun.New(work, "search.sql"), box: string(box)}
 }
 
-// Err returns the reason why the dialect cannot search, or nil.
-func (r *Reader) Err() error {
-	if err := r.db.Err(); err != nil {
-		return err
-	}
-
-	if r.db.Empty() {
-		return fmt.Errorf("dialect %s has no search.sql; add that file to search messages: %w",
-			r.db.Work().Dialect().Name, errors.ErrUnsupported)
-	}
-
-	return nil
-}
-
 // Messages yields a message for each of the numbers seqs, in the same order. It reads them in batches,
 // and holds no connection while it yields. An error ends the sequence.
 func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, error] {
@@ -102,10 +87,6 @@ func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, 
 // readBatch reads the messages with the numbers seqs in one read-only transaction, and returns them by number. It always
 // returns the first, and omits those that follow once the payloads and metadata have reached batchBytes.
 func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message, error) {
-	if err := r.Err(); err != nil {
-		return nil, err
-	}
-
 	batch := make(map[int64]Message, len(seqs))
 	err := r.db.InReadTx(ctx, func(ctx context.Context) error {
 		args := []any{sqlrun.JSON(seqs), len(seqs), batchBytes}

@@ -7,11 +7,11 @@ import (
 )
 
 // This file derives from heartbeats whether a consumer or the outbox has a running process. A heartbeat is a row
-// that a router renews periodically, and it expires when the renewals stop. Its optional report says whether the
+// that a router renews periodically, and it expires when the renewals stop. Its report says whether the
 // router runs a forwarder, and which consumers keep timing out.
 
 // Process describes the routers of one consumer, or the forwarders of the outbox. The zero value means
-// that their state is unknown: earlier releases and plain Watermill routers write no heartbeat.
+// that their state is unknown: plain Watermill routers write no heartbeat.
 type Process struct {
 	Live    int           // the number of processes with a live heartbeat
 	Expired bool          // all heartbeats have expired
@@ -46,7 +46,7 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 
 	for _, h := range heartbeats {
 		// Only the reports of live routers describe current timeouts.
-		if !h.Live() || h.Report == nil {
+		if !h.Live() {
 			continue
 		}
 
@@ -65,25 +65,20 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 // Forwarders returns the state of the outbox's forwarders. heartbeats must be sorted newest first.
 // lastActive is when a message was last published, on the database's clock.
 //
-// A forwarder of an earlier release reports nothing. The state is therefore unknown instead of expired
-// if a message was published after the expiry, or if a live router has no report.
+// A forwarder that uses RunOnce writes no heartbeat. The state is therefore unknown instead of expired if a message
+// was published after the expiry.
 func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Process) {
 	seen := false
-	hasLiveRouterWithoutReport := false
 	for _, h := range heartbeats {
-		if h.Live() && h.Report == nil {
-			hasLiveRouterWithoutReport = true
-		}
 		if !h.Forwards() {
 			continue
 		}
 
-		// The first heartbeat of a forwarder is the latest. If it has expired, the loop has already passed all live
-		// heartbeats, because those are newer. hasLiveRouterWithoutReport is then final.
+		// The first heartbeat of a forwarder is the latest.
 		if !seen {
 			seen = true
 			p.Age = h.Age
-			p.Expired = !h.Live() && !hasLiveRouterWithoutReport && !activeAfterExpiry(h, lastActive)
+			p.Expired = !h.Live() && !activeAfterExpiry(h, lastActive)
 		}
 
 		if h.Live() {
@@ -95,7 +90,7 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 }
 
 // activeAfterExpiry reports whether lastActive is later than the expiry of h. Such activity comes from a
-// process without a heartbeat, as after a rollback to an earlier release.
+// process without a heartbeat.
 func activeAfterExpiry(h activity.Heartbeat, lastActive time.Time) bool {
 	return lastActive.After(h.SeenAt.Add(activity.HeartbeatExpiry))
 }

@@ -24,8 +24,8 @@ type Kind string
 //   - OldBacklog: a pending message that no pause or limit holds has been due for over a minute.
 //   - Throttled: an unpaused consumer has pending messages, and reached a limit in the last 30 seconds.
 //   - PurgeLag: a row has outlived its retention and Retention.Every by over an hour.
-//   - Incomplete: a query failed, the pauses are unavailable, or a read limit may hide failures.
-//   - UnknownProcess: a consumer's process is unknown, or no heartbeats are available.
+//   - Incomplete: a query failed, or a read limit may hide failures.
+//   - UnknownProcess: a consumer's process is unknown, or no router has written a heartbeat.
 const (
 	RowSecurity    Kind = "row_security"
 	NoLiveProcess  Kind = "no_live_process"

@@ -2,12 +2,10 @@ package messages
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
@@ -27,24 +25,18 @@ type attemptsReader interface {
 	Attempts(ctx context.Context, consumerOrTopic, messageID string) ([]inbox.Attempt, error)
 }
 
-// readAttempts returns the last failed attempts of a message. It does not fail the command, because
-// the other details of the message are still useful.
-func readAttempts(
-	ctx context.Context,
-	app *cli.App,
-	store attemptsReader,
-	consumerOrTopic, messageID string,
-) (list attemptsJSON) {
+// readAttempts returns the last failed attempts of a message.
+func readAttempts(ctx context.Context, store attemptsReader, consumerOrTopic, messageID string) (attemptsJSON, error) {
 	attempts, err := store.Attempts(ctx, consumerOrTopic, messageID)
-
-	// ErrUnsupported means that the optional table of attempts is unavailable, which needs no note.
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		app.Notef("The errors of earlier attempts could not be read: %v", err)
+	if err != nil {
+		return nil, fmt.Errorf("read the errors of earlier attempts: %w", err)
 	}
+
+	var list attemptsJSON
 	for _, a := range attempts {
 		list = append(list, attemptJSON(a))
 	}
-	return list
+	return list, nil
 }
 
 // write prints the number, time and error of each attempt as text, not as JSON.

@@ -105,7 +105,7 @@ func cancelOrReschedule(
 		return err
 	}
 
-	return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+	return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 		targets, err := s.resolveTargets(ctx, app, db, b)
 		if err != nil {
 			return err

@@ -114,7 +114,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 		// The audit line omits the flags, which can contain message data.
 		audit := func(changed int) { app.Audit(box+" edit", args[0], changed) }
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			request := editRequest{seq: seqs[0], edit: edit, flags: flags, audit: audit}
 			return request.run(ctx, app, db, newEditor(db))
 		})

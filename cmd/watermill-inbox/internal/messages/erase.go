@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 )
@@ -35,8 +34,6 @@ type erasureJSON struct {
 
 	Unverified []erasure.Message `json:"unverified,omitempty"` // possible copies that were skipped
 	NotReached []string          `json:"not_reached"`          // other places that can still hold the data
-
-	RowSecurity []rowsecurity.Finding `json:"row_security,omitempty"` // set if rows may be hidden from the erasure
 }
 
 // erasedJSON holds the counts for the inbox or the outbox.
@@ -72,8 +69,8 @@ have run, or erase them with --id.
 --id also erases the reused- rows that hold other payloads with that ID.
 
 Stop the producers of the messages first. It is safe to repeat the command. The result lists what it
-does not reach, such as the broker, logs and backups. It also misses the rows that PostgreSQL's
-row-level security hides. The command warns if that is active, without changing its exit code.
+does not reach, such as the broker, logs and backups. The command fails if PostgreSQL's row-level
+security can hide rows from its role.
 
 The command erases the inbox first, and includes matching messages that arrive while the prompt is
 open. After an error, it prints the counts so far and exits with code 1. Run it again to finish. It
@@ -109,7 +106,7 @@ are possible copies and messages with an unknown tenant, which the command skips
 			return cli.Usagef("no messages selected; specify --id or --tenant; see watermill-inbox erase --help")
 		}
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			printFilters(app, cmd)
 			return runErasure(ctx, app, db, e, selectors)
 		})
@@ -152,10 +149,6 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 	dryRun.DryRun = true
 
 	counted, err := eraseBoxes(ctx, db, boxes, dryRun)
-	for _, active := range counted.RowSecurity {
-		app.Notef("WARNING: an erasure does not reach hidden rows: %s. To fix that, %s", active.Cause, active.Remedy)
-	}
-
 	if err != nil {
 		return fmt.Errorf("nothing was erased: %w", err)
 	}
@@ -246,13 +239,12 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 	// The store of a box that is not selected is nil, and Erase skips it.
 	r := storeapi.Erase(ctx, stores["inbox"], stores["outbox"], e)
 	return erasureJSON{
-		DryRun:      e.DryRun,
-		Complete:    r.Err() == nil,
-		Inbox:       newErasedJSON(r.Inbox),
-		Outbox:      newErasedJSON(r.Outbox),
-		Unverified:  r.Unverified,
-		NotReached:  r.NotReached,
-		RowSecurity: r.RowSecurity,
+		DryRun:     e.DryRun,
+		Complete:   r.Err() == nil,
+		Inbox:      newErasedJSON(r.Inbox),
+		Outbox:     newErasedJSON(r.Outbox),
+		Unverified: r.Unverified,
+		NotReached: r.NotReached,
 	}, r.Err()
 }
 

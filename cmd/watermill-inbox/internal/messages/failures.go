@@ -55,7 +55,7 @@ FIRST SEEN and LAST SEEN are the times of a group's earliest and latest failure.
 only the time when it died counts. Both columns show "-" for an outbox group with retrying
 messages that were rejected, because the outbox does not record when those messages failed.
 
-With migration 8, RETRYING includes outbox messages that fail without a rejection, for example because
+RETRYING includes outbox messages that fail without a rejection, for example because
 the broker is unavailable. Other commands show them as pending or scheduled, and --group omits them.
 
 The counts can be incomplete, because the command reads at most 5,000 messages of each kind:
@@ -80,7 +80,7 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		warnAboutFilters(app, cmd)
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, consumer)
 
 			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})

@@ -126,7 +126,7 @@ duplicate, so its replay may repeat the message's effect.`,
 
 		warnAboutFilters(app, cmd)
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.Find(ctx, l)
 			if err != nil {
 				return err

@@ -55,7 +55,7 @@ If the database has no message for the name, the command warns, suggests similar
 with code 0.`,
 		Example: cli.Examples("inbox forget shop/timeline", "Forget the processed messages of a stopped consumer"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return forget(ctx, app, db, args[0])
 			})
 		},
@@ -66,7 +66,7 @@ with code 0.`,
 // copies of the consumer's processed messages, and writes the audit line.
 func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string) (err error) {
 	// ForgetProcessed needs the table of pauses, because it rejects a consumer that is live and not paused. Read that
-	// table now, so that a missing migration is reported before the prompt.
+	// table now, so that a missing privilege is reported before the prompt.
 	if _, err := db.Inbox.Pauses(ctx); err != nil {
 		return err
 	}

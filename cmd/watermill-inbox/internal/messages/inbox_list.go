@@ -100,7 +100,7 @@ messages without a number, because the inbox does not store their payload or met
 
 		warnAboutFilters(app, cmd)
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
 
 			s := newSearcher(app, db, storage.Inbox, *query)

@@ -14,15 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// This file implements "inbox list" for the states that the store has no list method for. Those states are not
-// stored in a column, so a list narrows its rows in steps, from the cheapest to the most expensive:
+// This file implements "inbox list" for the states that the store has no list method for. Most of those states are
+// not stored in a column, so a list narrows its rows in steps, from the cheapest to the most expensive:
 //   - candidatePages reads the rows that can have the state.
 //   - keepCandidates applies the filters, and the state as far as it can be found for a whole page.
 //   - The searcher, unless it is nil, compares payloads and metadata.
@@ -149,13 +147,13 @@ func (l storedList) readMatches(
 // rows are processed, so the lists for stateProcessed and stateAny page through the whole table. The other lists first
 // collect the numbers of their few rows, and then read those rows.
 func (l storedList) candidatePages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
-	statements := optional.New(db.UnitOfWork, "state.sql")
+	statements := sqlrun.New(db.UnitOfWork, "state.sql")
 	if l == stateProcessed || l == stateAny {
 		return tablePages(ctx, statements, after)
 	}
 
 	return func(yield func([]inbox.Finding, error) bool) {
-		seqs, err := l.candidateNumbers(ctx, db)
+		seqs, err := l.candidateNumbers(ctx, statements)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -167,7 +165,7 @@ func (l storedList) candidatePages(ctx context.Context, db *database.DB, after i
 		for chunk := range slices.Chunk(seqs, inboxstore.MaxPage) {
 			// inbox_rows returns the rows whose numbers are in a JSON array, in ascending order.
 			list, _ := json.Marshal(chunk) // cannot fail
-			page, err := optional.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)
+			page, err := sqlrun.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)
 			if !yield(page, err) {
 				return
 			}
@@ -176,11 +174,11 @@ func (l storedList) candidatePages(ctx context.Context, db *database.DB, after i
 }
 
 // tablePages yields all stored inbox rows after the given number, in order.
-func tablePages(ctx context.Context, statements *optional.Feature, after int64) iter.Seq2[[]inbox.Finding, error] {
+func tablePages(ctx context.Context, statements *sqlrun.Runner, after int64) iter.Seq2[[]inbox.Finding, error] {
 	return func(yield func([]inbox.Finding, error) bool) {
 		for {
 			// inbox_page returns up to MaxPage rows whose numbers are greater than after, in ascending order.
-			page, err := optional.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
+			page, err := sqlrun.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
 
 			// Yield a copy, because the caller filters the page in place.
 			if !yield(slices.Clone(page), err) {
@@ -197,32 +195,24 @@ func tablePages(ctx context.Context, statements *optional.Feature, after int64) 
 
 // candidateNumbers returns the numbers of all rows that can have the list's state, unsorted. No index has these rows in
 // order of their numbers, so a query cannot read only the next page.
-func (l storedList) candidateNumbers(ctx context.Context, db *database.DB) ([]int64, error) {
-	query := func(file, name string, args ...any) ([]int64, error) {
-		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, scanSeq)
+func (l storedList) candidateNumbers(ctx context.Context, statements *sqlrun.Runner) ([]int64, error) {
+	query := func(name string, args ...any) ([]int64, error) {
+		return sqlrun.Query(ctx, statements, name, args, sqlrun.Column[int64])
 	}
 
 	switch l {
 	case stateCanceled:
-		// inbox_canceled returns the rows that have a cancellation mark. The table inbox_stored_marks needs migration
-		// 3. If that table is unavailable, the list is empty.
-		seqs, err := query("console_marks.sql", "inbox_canceled")
-		return seqs, optional.IgnoreUnsupported(err)
+		return query("inbox_canceled")
 	case stateEdited:
 		// inbox_originals returns the rows whose consumer has the suffix of an original version; see scanStored.
-		return query("state.sql", "inbox_originals")
+		return query("inbox_originals")
 	case stateRunning:
 		// inbox_unfinished returns the rows whose state column has the given value.
-		return query("state.sql", "inbox_unfinished", "leased")
+		return query("inbox_unfinished", "leased")
 	}
 
 	// Pending, blocked, paused and scheduled rows are all stored as "accepted".
-	return query("state.sql", "inbox_unfinished", "accepted")
-}
-
-func scanSeq(scan sqlrun.Scan) (seq int64, err error) {
-	err = scan(&seq)
-	return seq, err
+	return query("inbox_unfinished", "accepted")
 }
 
 // scanStored converts a row of inbox_page or inbox_rows. The state is only what the row itself shows. At becomes the
@@ -257,33 +247,21 @@ func (l storedList) keepCandidates(
 	db *database.DB,
 	f inboxstore.DeadFilter,
 	page []inbox.Finding,
-) (_ []inbox.Finding, err error) {
+) ([]inbox.Finding, error) {
 	page = slices.DeleteFunc(page, func(m inbox.Finding) bool {
 		otherConsumer := f.Consumer != "" && m.Consumer != f.Consumer
 		otherTopic := f.Topic != "" && m.Topic != f.Topic
 		return otherConsumer || otherTopic || !strings.Contains(m.LastError, f.Error)
 	})
 
-	// The row alone does not show whether a pending message is blocked or paused, or whether a
-	// processed message was canceled.
-	switch {
-	case isDueWithoutFailure(string(l)):
-		err = msgstate.NewReader(db.UnitOfWork, storage.Inbox).SetPausedAndBlocked(ctx, page)
-
-	case l == stateProcessed, l == stateCanceled:
-		var marks map[int64]msgrow.Mark
-		marks, err = readMarks(ctx, db, storage.Inbox, mapSlice(page, func(m inbox.Finding) int64 { return m.Seq }))
-		for i, m := range page {
-			if marks[m.Seq].Canceled {
-				page[i].State = inbox.StateCanceled
-			}
+	// The row alone does not show whether a pending message is blocked or paused.
+	if isDueWithoutFailure(string(l)) {
+		if err := msgstate.NewReader(db.UnitOfWork, storage.Inbox).SetPausedAndBlocked(ctx, page); err != nil {
+			return nil, err
 		}
 	}
 
-	page = slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) })
-
-	// If the table of marks is unavailable, no row counts as canceled, and the list still works.
-	return page, optional.IgnoreUnsupported(err)
+	return slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) }), nil
 }
 
 // currentFinding returns the result of Find for a stored row, or the zero value if there is none. The row can be

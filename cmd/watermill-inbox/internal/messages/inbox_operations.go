@@ -290,7 +290,7 @@ func inboxOperationCommand(
 
 		warnAboutFilters(app, cmd)
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
 			o.search = newSearcher(app, db, storage.Inbox, *query)

@@ -40,7 +40,7 @@ never failed. Use the console for those.` + rawHelp,
 			return err
 		}
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			// The store cannot read a message without knowing its state. ReadDead returns ErrNoRow both for a missing
 			// row and for a row that is not dead, and showNotDead tells them apart.
 			row, err := db.Inbox.ReadDead(ctx, seqs[0])
@@ -52,7 +52,11 @@ never failed. Use the console for those.` + rawHelp,
 			}
 
 			j := newDeadJSON(row, messageParts{metadata: true, payload: payload})
-			j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
+			j.AttemptErrors, err = readAttempts(ctx, db.Inbox, j.Consumer, j.MessageID)
+			if err != nil {
+				return err
+			}
+
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
 				output.Field(w, "state", j.State)
@@ -88,7 +92,11 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
 	if err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
-		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
+		j.AttemptErrors, err = readAttempts(ctx, db.Inbox, j.Consumer, j.MessageID)
+		if err != nil {
+			return err
+		}
+
 		return showWaiting(app, j, waiting, status.state)
 	}
 	if status.isWaiting && !errors.Is(err, inboxstore.ErrNoRow) {

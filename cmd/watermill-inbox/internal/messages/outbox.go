@@ -124,7 +124,7 @@ func newOutboxJSON(row outboxstore.Row, include messageParts) outboxJSON {
 
 	j.Erased = row.Erased
 
-	// A canceled row is stored as forwarded. Only row.Canceled tells it from a row that was published.
+	// The store reports a canceled row as forwarded. Only row.Canceled tells it from a row that was published.
 	if row.Canceled && row.State == outboxstore.Forwarded {
 		j.State = stateCanceled
 	}

@@ -25,8 +25,8 @@ type outboxSelection struct {
 	matchesStatus func(rowStatus) bool // nil keeps all rows
 }
 
-// outboxSelections maps each value of --state to its rows. The table stores fewer states than users see: a blocked,
-// paused or scheduled row is stored as pending, and a canceled row as forwarded. "leased" and "forwarded" are
+// outboxSelections maps each value of --state to its rows. The store has fewer states than users see: it reports a
+// blocked, paused or scheduled row as pending, and a canceled row as forwarded. "leased" and "forwarded" are
 // aliases of running and published. The empty stored state selects all rows.
 //
 // Unlike the other values, pending means the stored state, so it includes blocked, paused, scheduled and retrying
@@ -104,7 +104,7 @@ is full, which is slow if few messages match.` + searchHelp,
 
 		warnAboutFilters(app, cmd)
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			listPage := func(after int64, limit int) ([]outboxRow, error) {
 				f.After = after

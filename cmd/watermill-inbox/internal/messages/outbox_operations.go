@@ -107,7 +107,7 @@ func outboxOperationCommand(
 
 		warnAboutFilters(app, cmd)
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
 			o.search = newSearcher(app, db, storage.Outbox, *query)
 			o.pagesByNumber = true

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -83,7 +83,7 @@ narrow. A second run also selects the messages that the first run has sent.`,
 
 		warnAboutFilters(app, cmd)
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			republish := operation{
 				promptFormat:  "send %s again. This cannot be undone",
 				participle:    "queued for publishing",
@@ -145,18 +145,19 @@ func (s *publishedSince) parse(since string) error {
 	return nil
 }
 
-// includes reports whether a row that is stored as published matches --since and --topic. The original
-// version of an edited message is also stored as published, and never matches.
+// includes reports whether a row of outbox_finished matches --since and --topic. Canceled and erased messages, and
+// the original versions of edited messages, must not be sent, and never match.
 func (s *publishedSince) includes(row msgrow.Row) bool {
 	_, _, _, isOriginal := rowformat.ParseOriginal(row.Topic, row.LastError)
 	topicMatches := s.topic == "" || s.topic == row.Topic
-	return !isOriginal && !row.At.Before(s.earliest) && topicMatches
+	mayBeSent := !row.Canceled() && !row.Erased && !isOriginal
+	return mayBeSent && !row.At.Before(s.earliest) && topicMatches
 }
 
 // list returns the selected rows in order of their numbers. It reads the published rows from the newest to the start
 // time, so older rows cost nothing. If --since was an age, it also sets s.earliest.
 func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
-	statements := optional.New(db.UnitOfWork, "console.sql")
+	statements := sqlrun.New(db.UnitOfWork, "console.sql")
 
 	// outbox_finished returns the rows before a position, newest first. A position is the time at which a row was
 	// published and the row's number. cursor starts later than every row, and then holds the last row read.
@@ -172,7 +173,7 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 			cursor.Seq,
 			outboxstore.MaxPage, // the most rows to read
 		}
-		page, err := optional.Query(ctx, statements, "outbox_finished", args, msgrow.Scan)
+		page, err := sqlrun.Query(ctx, statements, "outbox_finished", args, msgrow.Scan)
 		if err != nil {
 			return nil, err
 		}
@@ -193,22 +194,9 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 			s.earliest = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
 		}
 
-		var seqs []int64
 		for _, row := range page {
 			if s.includes(row) {
-				seqs = append(seqs, row.Seq)
-			}
-		}
-
-		// A canceled or erased message is also stored as published, and must not be sent. Only its mark shows that.
-		marks, err := readMarks(ctx, db, storage.Outbox, seqs)
-		if err != nil {
-			return nil, err
-		}
-
-		for _, seq := range seqs {
-			if marks[seq] == (msgrow.Mark{}) { // neither canceled nor erased
-				selected = append(selected, rowStatus{seq: seq, state: statePublished})
+				selected = append(selected, rowStatus{seq: row.Seq, state: statePublished})
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			return err
 		}
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			row, err := db.Outbox.Read(ctx, seqs[0])
 			if errors.Is(err, outboxstore.ErrNoRow) {
 				return reportNotFound(app, seqs[0])
@@ -47,7 +47,10 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			// A row in the state Edited is the saved original version of an edited message. Attempts are looked up
 			// by topic and ID, which both versions share, and they belong to the new version.
 			if row.State != outboxstore.Edited {
-				j.AttemptErrors = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
+				j.AttemptErrors, err = readAttempts(ctx, db.Outbox, j.Topic, j.MessageID)
+				if err != nil {
+					return err
+				}
 			}
 
 			return app.Print(j, func(w io.Writer) {

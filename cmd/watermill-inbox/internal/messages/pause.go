@@ -37,19 +37,15 @@ type pauseResultJSON struct {
 	Pauses      []pauseJSON `json:"pauses"` // all pauses of the box, after the command
 }
 
-const pauseScopeNote = `Replicas of earlier releases, and replicas without privileges on the tables of migration 3, ignore
-pauses. To check a role, run "watermill-inbox check" with it.`
-
 const pauseNameHelp = `
 
 If the database has no message for the name, the command warns and suggests similar names. It still
 stores the pause and exits with code 0, because a new or idle consumer or topic has no messages
 either.
 
-With --for, the pause ends automatically, on the database's clock. That needs migration 10. A name has
-one pause, and the later end wins. A pause without an end outlasts all others. If the name is already
-paused for at least as long, the command changes nothing, and exits with code 0. To shorten a pause,
-resume it first.`
+With --for, the pause ends automatically, on the database's clock. A name has one pause, and the later
+end wins. A pause without an end outlasts all others. If the name is already paused for at least as
+long, the command changes nothing, and exits with code 0. To shorten a pause, resume it first.`
 
 // pauseCommand returns "inbox pause", which pauses a consumer, or "outbox pause", which pauses a topic. Only the
 // outbox allows prefixes, so b.allowsPrefixes also selects its help text.
@@ -72,7 +68,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 		Short:   "Pause a " + b.nameKind + " on every replica",
 		Args:    b.requireOneName,
 		Example: cli.Examples(examples...),
-		Long:    long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
+		Long:    long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp,
 	}
 
 	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
@@ -89,7 +85,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 		if p.By == "" {
 			p.By = app.User()
 		}
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			return b.pause(ctx, app, db, p, length)
 		})
 	}
@@ -100,7 +96,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 // pause warns about an unknown name, asks for confirmation, and stores the pause. It then writes an audit line, and
 // prints the box's pauses. A length of 0 means that the pause has no end.
 func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p inbox.Pause, length *config.Age) error {
-	if _, err := b.readPauses(ctx, db); err != nil { // report a missing migration before the prompt
+	if _, err := b.readPauses(ctx, db); err != nil { // report a missing privilege before the prompt
 		return err
 	}
 
@@ -141,7 +137,7 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 		return err
 	}
 
-	app.Notef("A pause takes effect within 5 seconds. %s", strings.ReplaceAll(pauseScopeNote, "\n", " "))
+	app.Notef("A pause takes effect within 5 seconds.")
 	return nil
 }
 
@@ -154,7 +150,7 @@ func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
 			"If there is no pause with that name, the command lists the pauses and exits with code 1.",
 		Example: cli.Examples(b.name+" resume "+b.exampleName, "Resume a "+b.nameKind),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return b.resume(ctx, app, db, args[0])
 			})
 		},

@@ -52,7 +52,7 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 			return err
 		}
 
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			payload, err := read(ctx, app, db, seqs[0])
 			if err != nil {
 				return err

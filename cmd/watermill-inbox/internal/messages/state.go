@@ -18,9 +18,8 @@ import (
 )
 
 // This file works out the state that users see for a row with a message number (seq). The row's state column is not
-// enough. The due time, pauses and ordering keys decide whether an unclaimed row is scheduled, paused or blocked. A
-// canceled row is stored as finished, and only its mark, a row in a separate table, records the cancellation or an
-// erasure. The broker can also redeliver a stored inbox message, and that delivery's state then takes precedence.
+// enough. The due time, pauses and ordering keys decide whether an unclaimed row is scheduled, paused or blocked. The
+// broker can also redeliver a stored inbox message, and that delivery's state then takes precedence.
 
 // State names in text output. JSON output uses different names for some of these states.
 const (
@@ -237,14 +236,20 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	// row.Queue is the consumer column. It has a suffix in the retry queue, and in the original of an edited message.
 	s.consumer = rowformat.Consumer(row.Queue)
 	s.reused = rowformat.IsReused(row.MessageID)
+	s.erased = row.Erased
 
-	// Canceled messages and the original versions of edited messages are also stored as processed.
+	if row.Canceled() {
+		s.state = stateCanceled
+		return s, nil
+	}
+
+	// The original versions of edited messages are also stored as processed.
 	if row.State == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.Queue); original {
 			s.state = stateEdited
 		}
-		return correctedByMarks(ctx, db, s, row)
+		return s, nil
 	}
 
 	// Find adds what the row does not show: the database's time, a block or pause, and a redelivery.
@@ -291,29 +296,6 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	}
 
 	return s, nil
-}
-
-// correctedByMarks returns s, the status of a finished inbox row, corrected if the message was canceled or erased. The
-// row itself shows neither, so correctedByMarks takes both facts from Find.
-func correctedByMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row) (rowStatus, error) {
-	l := inbox.Lookup{MessageID: row.MessageID}
-	if l.Validate() != nil {
-		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
-	}
-
-	found, err := findWithoutReused(ctx, db.Inbox, l)
-	for _, f := range found {
-		// Find can describe a processed message by its consumer's deduplication record instead of by this row.
-		isItsRecord := f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)
-		if f.Seq == s.seq || isItsRecord {
-			s.erased = f.Erased
-			if f.State == inbox.StateCanceled {
-				s.state = stateCanceled
-			}
-		}
-	}
-
-	return s, err
 }
 
 // readStoredRow reads inbox message number seq without its payload, or returns the zero value if there is none. It

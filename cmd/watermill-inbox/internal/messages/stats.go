@@ -2,7 +2,6 @@ package messages
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -107,17 +105,16 @@ The command uses no cache. In JSON output, each line of the summary has one of t
     The field limit is running, rate, tenant_running or tenant_rate.
   - purge_lag: A row has outlived its retention and Retention.Every by over an hour. This is
     measured every 5 minutes.
-  - incomplete: A query failed or timed out, the pauses are unavailable, or a read limit may hide
-    failed messages.
-  - unknown_process: A consumer has no heartbeat or was active after its heartbeat expired, or the
-    table of heartbeats is empty or unavailable.`,
+  - incomplete: A query failed or timed out, or a read limit may hide failed messages.
+  - unknown_process: A consumer has no heartbeat or was active after its heartbeat expired, or no
+    router has written a heartbeat.`,
 	}
 
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil,
 		"inbox consumer to count; repeatable (default: all with stored messages)")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			return showStats(ctx, app, db, consumers)
 		})
 	}
@@ -147,11 +144,15 @@ func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []s
 
 	// The pauses and the summary must be read before consumers is filled in below. For them, an empty list means all
 	// consumers, including those without stored messages.
-	result.Pauses, err = statsPauses(ctx, app, db, consumers)
+	result.Pauses, err = statsPauses(ctx, db, consumers)
 	if err != nil {
 		return err
 	}
-	result.Summary = readSummary(ctx, app, db, consumers)
+
+	result.Summary, err = readSummary(ctx, db, consumers)
+	if err != nil {
+		return fmt.Errorf("read the summary: %w", err)
+	}
 
 	if len(consumers) == 0 {
 		consumers, err = db.Inbox.StoredConsumers(ctx)
@@ -203,16 +204,16 @@ func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []s
 }
 
 // statsPauses returns the pauses of the given consumers, or of all consumers if none is given, followed by those of
-// the outbox's topics. If the table of pauses is unavailable, it returns none, so that stats still prints its counts.
-func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers []string) ([]pauseJSON, error) {
+// the outbox's topics.
+func statsPauses(ctx context.Context, db *database.DB, consumers []string) ([]pauseJSON, error) {
 	pauses, err := inboxBox.readPauses(ctx, db)
 	if err != nil {
-		return nil, tolerateUnavailablePauses(ctx, app, db, err)
+		return nil, err
 	}
 
 	topics, err := outboxBox.readPauses(ctx, db)
 	if err != nil {
-		return nil, tolerateUnavailablePauses(ctx, app, db, err)
+		return nil, err
 	}
 
 	if len(consumers) > 0 {
@@ -220,24 +221,6 @@ func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers [
 	}
 
 	return append(pauses, topics...), nil
-}
-
-// tolerateUnavailablePauses returns nil if err means that the table of pauses is missing or that the role cannot read
-// it. In the second case, it also prints a note. It returns other errors unchanged.
-func tolerateUnavailablePauses(ctx context.Context, app *cli.App, db *database.DB, err error) error {
-	if !errors.Is(err, errors.ErrUnsupported) {
-		return err
-	}
-
-	// ErrUnsupported does not tell the two causes apart, so query the table directly. If it is missing, there are no
-	// pauses and nothing to say. If the role is denied, there may be pauses that the output omits. Rewrite applies
-	// the configured table names.
-	_, probeErr := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false"))
-	if dberror.IsPermissionDenied(probeErr) {
-		app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")
-	}
-
-	return nil
 }
 
 // formatCount marks a count that reached the limit as a lower bound.

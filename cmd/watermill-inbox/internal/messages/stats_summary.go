@@ -7,7 +7,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/console"
@@ -15,23 +14,11 @@ import (
 )
 
 // readSummary returns the summary of the console's overview, for the given consumers or, if there are none, for all.
-// An error does not fail stats, because the summary reads more tables than the counts, and a monitoring role may lack
-// privileges on them. readSummary then prints the error and returns an Incomplete item, because an empty summary
-// would mean that nothing needs attention.
-func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers []string) []summary.Item {
-	items, err := consoleSummary(ctx, db, consumers)
-	if err != nil {
-		app.Notef("Cannot read the summary: %v. Run: watermill-inbox check", err)
-		return []summary.Item{{Kind: summary.Incomplete, Text: "The summary could not be read"}}
-	}
-
-	return items
-}
-
-// consoleSummary reads the summary through a web console that serves no requests, so that stats and the console's
+//
+// It reads the summary through a web console that serves no requests, so that stats and the console's
 // overview report the same things. The http.Handler that console.New returns is always a *summary.Console. That
 // internal type gives this program the summary without an exported function in package console.
-func consoleSummary(ctx context.Context, db *database.DB, consumers []string) ([]summary.Item, error) {
+func readSummary(ctx context.Context, db *database.DB, consumers []string) ([]summary.Item, error) {
 	handler, err := console.New(console.Config{
 		Inbox:  db.Inbox,
 		Outbox: db.Outbox,

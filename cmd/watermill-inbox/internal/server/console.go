@@ -45,7 +45,7 @@ is trusted.
 
 By default, the console accepts only localhost or a loopback IP address in the Host header.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return runConsole(ctx, app, db, c)
 			})
 		},
@@ -69,11 +69,6 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	c.user = app.User()
 	handler, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.Access, Logger: logger})
 	if err != nil {
-		return err
-	}
-
-	// console.New runs no query, so check the tables here. A missing migration then fails at startup.
-	if err := db.Inbox.Check(ctx); err != nil {
 		return err
 	}
 
