@@ -16,7 +16,6 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
@@ -95,7 +94,7 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	store := inboxstore.New(uow.New(uow.SQL(openEmpty(t)), d), inboxstore.LockWait(0))
 
 	t.Run("Validate names every problem", func(t *testing.T) {
-		for _, part := range []string{"LockWait", "statements missing", "find", "dead.sql"} {
+		for _, part := range []string{"LockWait", "is incomplete", "batch.sql: begin_batch"} {
 			require.ErrorContains(t, store.Validate(), part)
 		}
 	})
@@ -217,12 +216,9 @@ func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
 // No method panics on simple or zero arguments.
 func TestD4_StoresTakeEveryArgument(t *testing.T) {
 	db := openMigrated(t)
-	older := dialect.SQLite // a custom dialect from the first release lacks the newer files
-	older.SQL = testdata.ReleasedSQL("first_release", "sqlite")
 
 	for _, store := range []any{
 		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)),
-		inboxstore.New(uow.New(uow.SQL(db), older)),
 		inboxstore.NewMemory(uow.NewMemory()),
 		inboxstore.NewMemory(nil),
 		inboxstore.Disabled{},

@@ -7,10 +7,10 @@ ON CONFLICT (id) DO UPDATE SET seen_at = excluded.seen_at;
 
 -- name: read
 SELECT beats.*, '', 0, 0 FROM (
-    SELECT h.id, h.name, h.host, h.version, h.consumers, h.purge_lag, h.seen_at, {now} AS read_at, r.forwards, r.standalone, r.timeouts
-    FROM inbox_schema_routers AS h LEFT JOIN inbox_schema_reports AS r ON r.id = h.id ORDER BY h.seen_at DESC LIMIT ?1) AS beats
+    SELECT h.id, h.name, h.host, h.version, h.consumers, h.purge_lag, h.seen_at, {now} AS read_at, h.forwards, h.standalone, h.timeouts
+    FROM inbox_schema_routers AS h ORDER BY h.seen_at DESC LIMIT ?1) AS beats
 UNION ALL
-SELECT '', '', '', '', '[]', 0, 0, 0, NULL, NULL, NULL, runs.* FROM (
+SELECT '', '', '', '', '[]', 0, 0, 0, 0, 0, '[]', runs.* FROM (
     SELECT consumer, seq, {now} - min(started_at) AS running FROM inbox_stored_overruns WHERE seen_at >= {now} - ?2
     GROUP BY consumer, seq ORDER BY running DESC LIMIT ?1) AS runs;
 

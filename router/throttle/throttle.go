@@ -87,9 +87,8 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 	}
 
 	db := sqlrun.New(store.UnitOfWork(), "throttle.sql")
-	if db.Err() != nil || db.Empty() {
-		unusable := fmt.Errorf("throttle: dialect %s has no usable throttle.sql; use a built-in dialect", db.Work().Dialect().Name)
-		return nil, errors.Join(unusable, db.Err())
+	if err := db.Err(); err != nil {
+		return nil, fmt.Errorf("throttle: %w", err)
 	}
 
 	return &subscriber{Wrapper: transport.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
@@ -173,7 +172,7 @@ const checkTimeout = 10 * time.Second
 
 // sortsAsUTF8 reports whether the database sorts tenant names as Go does. [marks] computes ranges of names in Go and
 // passes them to SQL, so with another order a search could skip a tenant's rows. If the result is false, the gates
-// keep no marks per tenant. It is also false for a dialect that lacks the statement.
+// keep no marks per tenant. It is always false on MySQL and SQLite, which use no marks.
 func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	if !s.db.Has("sorts_as_utf8") {
 		return false, nil

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -40,16 +38,16 @@ type Overrun struct {
 	Running  time.Duration // how long the delivery has been running
 }
 
-// Overruns stores the overruns of all processes. It needs inbox_stored_overruns (migration 9). Its writes do not depend
-// on heartbeats, because an inbox subscriber can run without package router.
+// Overruns stores the overruns of all processes. Its writes do not depend on heartbeats, because an inbox subscriber
+// can run without package router.
 type Overruns struct {
-	feature  *optional.Feature
+	db       *sqlrun.Runner
 	warnOnce sync.Once // only the first failed write is logged
 }
 
 // NewOverruns returns the table in the database of work. It does not query the database.
 func NewOverruns(work *uow.UnitOfWork) *Overruns {
-	return &Overruns{feature: optional.New(work, "overruns.sql")}
+	return &Overruns{db: sqlrun.New(work, "overruns.sql")}
 }
 
 // ReportUntilCanceled stores o and renews its row every writeInterval. It blocks until ctx is canceled, and then
@@ -72,12 +70,6 @@ func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger wa
 		err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
 			return t.Write(ctx, id, current, prune)
 		})
-		// The table is unavailable, so nothing was written. The loop continues, because migration 9, which adds
-		// inbox_stored_overruns, may still be applied.
-		if errors.Is(err, errors.ErrUnsupported) {
-			continue
-		}
-
 		rowMayExist = true
 		if err != nil && ctx.Err() == nil {
 			t.warnOnce.Do(func() {
@@ -89,17 +81,25 @@ func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger wa
 	// The error is ignored, because a row that is not deleted expires.
 	if rowMayExist {
 		_ = callOrAbandon(context.WithoutCancel(ctx), StopTimeout, func(ctx context.Context) error {
-			return t.feature.Exec(ctx, "delete", []any{id}, uow.At(sql.LevelReadCommitted))
+			return t.delete(ctx, id)
 		})
 	}
+}
+
+// delete deletes the row with the given id.
+func (t *Overruns) delete(ctx context.Context, id string) error {
+	return t.db.Do(ctx, func(ctx context.Context) error {
+		_, err := t.db.Exec(ctx, "delete", id)
+		return err
+	}, uow.At(sql.LevelReadCommitted))
 }
 
 // Write inserts a row for o under the given id. If that row exists, Write updates only the time at which it was last
 // seen. If prune is true, it also deletes up to pruneChunk rows that have not been renewed within HeartbeatExpiry. It
 // skips rows that another transaction has locked.
 func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) error {
-	return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		if _, err := tx.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
+	return t.db.Do(ctx, func(ctx context.Context) error {
+		if _, err := t.db.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
 			return err
 		}
 		if !prune {
@@ -107,13 +107,13 @@ func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) 
 		}
 
 		args := []any{HeartbeatExpiry.Microseconds(), pruneChunk}
-		expiredIDs, err := sqlrun.All(ctx, tx.Runner, "lock_expired", args, sqlrun.Column[string])
+		expiredIDs, err := sqlrun.All(ctx, t.db, "lock_expired", args, sqlrun.Column[string])
 		if err != nil {
 			return err
 		}
 
 		for _, expiredID := range expiredIDs {
-			if _, err := tx.Exec(ctx, "delete", expiredID); err != nil {
+			if _, err := t.db.Exec(ctx, "delete", expiredID); err != nil {
 				return err
 			}
 		}
@@ -143,7 +143,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 		return r, err
 	}
 
-	rows, err := optional.QuerySmallTable(ctx, t.feature, "read", []any{MaxOverrunsRead, HeartbeatExpiry.Microseconds()}, scanRow)
+	rows, err := sqlrun.QuerySmallTable(ctx, t.db, "read", []any{MaxOverrunsRead, HeartbeatExpiry.Microseconds()}, scanRow)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -167,7 +167,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 
 // MessageID returns the ID of the stored message seq, or "" if its row is deleted.
 func (t *Overruns) MessageID(ctx context.Context, seq int64) (string, error) {
-	ids, err := optional.Query(ctx, t.feature, "message_id", []any{seq}, sqlrun.Column[string])
+	ids, err := sqlrun.Query(ctx, t.db, "message_id", []any{seq}, sqlrun.Column[string])
 	if err != nil {
 		return "", err
 	}

@@ -138,8 +138,7 @@ func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 
 	accept("crashed 1")
 	accept("crashed 2")
-	db.MustExec("UPDATE inbox_stored SET attempt = 6, rejections = 3")
-	db.MustExec("INSERT INTO inbox_stored_expiries SELECT seq, 3, 0, 0 FROM inbox_stored")
+	db.MustExec("UPDATE inbox_stored SET attempt = 6, rejections = 3, expired_leases = 3, first_expired_at = 0, last_expired_at = 0")
 	accept("healthy")
 	subscriber, err := inboxstore.NewSubscriber(db.inbox, inboxstore.SubscriberConfig{Workers: 2, Poll: poll, MinRetry: time.Millisecond, MaxRetry: poll})
 	require.NoError(t, err)
