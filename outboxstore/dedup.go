@@ -8,12 +8,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // This file contains Append, which inserts messages into the outbox or into an inbox queue. Its steps are in
-// dedup_insert.go. A mark is the record that a stored row was canceled or erased; see [mark].
+// dedup_insert.go.
 //
 // An envelope collides if the insert skips it, because a stored row has its ID or idempotency key. It is then a
 // duplicate. Only some duplicates are also conflicts; see [Result.Conflict].
@@ -23,19 +22,17 @@ type sqlDedup struct {
 	db       *sqlrun.Runner
 	sql      dedupStatements
 	table    *sqlTable
-	ordering *sqlOrdering      // tracks where claims resume, and wakes the forwarders
-	marks    *optional.Feature // the optional table of marks; nil in an inbox queue
+	ordering *sqlOrdering // tracks where claims resume, and wakes the forwarders
 
 	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.isTableUnmodified]
 }
 
-func newSQLDedup(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlDedup {
+func newSQLDedup(table *sqlTable, ordering *sqlOrdering) sqlDedup {
 	return sqlDedup{
 		db:       table.db,
 		sql:      chooseDedupStatements(table),
 		table:    table,
 		ordering: ordering,
-		marks:    extra.marks,
 	}
 }
 
@@ -76,20 +73,9 @@ type Result struct {
 	// published. An erased payload is not compared.
 	Conflict bool
 
-	// mark says whether the stored row of a duplicate was canceled or erased. [appendFailingOnConflict] reads it, so
-	// that its ErrConflict can name a cancellation as the cause.
-	mark mark
-}
-
-// applyMark adjusts the result for a duplicate of a canceled or erased message.
-//
-// A duplicate of a canceled message is always a conflict, because neither message will be published. An erased row has
-// lost its payload, so a different payload is no conflict there.
-func (r *Result) applyMark(m mark) {
-	r.mark = m
-
-	payloadDiffers := r.Conflict && !m.erased // so far, Conflict reflects only the comparison of the payloads
-	r.Conflict = m.canceled || payloadDiffers
+	// These describe the stored row of a duplicate. [appendFailingOnConflict] names a cancellation as the cause of its
+	// ErrConflict.
+	canceled, erased bool
 }
 
 // Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
@@ -148,9 +134,6 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainSeqConflict(err))
 		}
-		if len(collided) > 0 {
-			b.anyCollided = true
-		}
 
 		// Read the rows that the envelopes collided with, and record those envelopes as duplicates. If such a row has
 		// since been purged or rolled back, the next iteration inserts the envelope again.
@@ -160,13 +143,6 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		}
 	}
 	b.resolveRepeats()
-
-	// The stored row of a duplicate may be canceled or erased, which changes whether it is a conflict. If no envelope
-	// collided with a stored row, all duplicates refer to rows of this call, and the query for marks is saved.
-	mayHaveMark := func(r *Result) (int64, bool) { return r.Seq, b.anyCollided && r.Outcome == AlreadyEnqueued }
-	if err := applyMarks(ctx, d.marks, b.results, mayHaveMark, (*Result).applyMark); err != nil {
-		return nil, wrap("append", err)
-	}
 
 	// Claims resume where the last one stopped, which may be past the new rows when they commit. Move those positions
 	// back after the commit, or the rows would wait for the next full claim.

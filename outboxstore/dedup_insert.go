@@ -27,7 +27,6 @@ type appendBatch struct {
 	repeatOf         map[int]int      // maps the slot of each repeat to the earlier slot
 	results          []Result         // indexed by slot; Outcome is zero until the result is known
 	insertedDueTimes []int64          // in microseconds
-	anyCollided      bool
 }
 
 // newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
@@ -291,12 +290,19 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 		err = d.db.Each(ctx, "find", d.table.withQueueName(list), func(scan sqlrun.Scan) error {
 			var i int
 			var r messageColumns
-			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
+			var stored Result
+
+			dest := append([]any{&i}, r.dest()...)
+			if d.table.isOutbox() {
+				dest = append(dest, &stored.canceled, &stored.erased)
+			}
+			if err := scan(dest...); err != nil {
 				return err
 			}
 
-			e, _ := r.envelope() // a decoding error is reported when the row is published
-			b.recordDuplicate(i, e, r.seq)
+			stored.Seq = r.seq
+			stored.Envelope, _ = r.envelope() // a decoding error is reported when the row is published
+			b.recordDuplicate(i, stored)
 			return nil
 		})
 		if err != nil {
@@ -307,17 +313,18 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 	return b.withoutResult(collided), nil
 }
 
-// recordDuplicate records envelope i as a duplicate of e, the envelope in row seq, and whether their payloads differ.
-//
-// seq is 0 if the inbox knows the message only from its deduplication record, because its row in inbox_stored is gone
-// or dead. The payload of e is then unknown, so no difference is recorded.
-func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
-	b.results[i] = Result{
-		Outcome:  AlreadyEnqueued,
-		Envelope: e,
-		Seq:      seq,
-		Conflict: seq != 0 && !bytes.Equal(e.Message.Payload, b.envelopes[i].Message.Payload),
-	}
+// recordDuplicate records envelope i as a duplicate of the row that stored describes, and decides whether it is a
+// conflict. It ignores the Outcome and Conflict of stored.
+func (b *appendBatch) recordDuplicate(i int, stored Result) {
+	// Seq is 0 if the inbox knows the message only from its deduplication record, because its row in inbox_stored is
+	// gone or dead.
+	hasPayload := stored.Seq != 0 && !stored.erased
+	payloadDiffers := hasPayload && !bytes.Equal(stored.Envelope.Message.Payload, b.envelopes[i].Message.Payload)
+
+	// A duplicate of a canceled message is always a conflict, because neither message will be published.
+	stored.Outcome = AlreadyEnqueued
+	stored.Conflict = stored.canceled || payloadDiffers
+	b.results[i] = stored
 }
 
 // resolveRepeats sets the results of the envelopes that duplicate an earlier envelope of the same Append
@@ -326,11 +333,7 @@ func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 // It must run after the inserts, because a repeat refers to the row that the earlier envelope inserted or matched.
 func (b *appendBatch) resolveRepeats() {
 	for i, first := range b.repeatOf {
-		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)
-
-		// If that row was canceled or erased, the same holds for the repeat. Only the in-memory outbox has set mark at
-		// this point. The SQL store reads its _marks table afterward, for all duplicates.
-		b.results[i].applyMark(b.results[first].mark)
+		b.recordDuplicate(i, b.results[first])
 	}
 }
 

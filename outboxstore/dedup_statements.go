@@ -20,9 +20,7 @@ type dedupStatements struct {
 	canBuffer              bool // the messages of a shared transaction can be inserted together; see [sharedTxBuffer]
 }
 
-// chooseDedupStatements selects the statements that the dialect of t has. A custom dialect may add its own append or
-// append_one to a copy of a built-in file, which still contains the binary variants. The hexadecimal statements
-// therefore take precedence, because the customization would otherwise be ignored.
+// chooseDedupStatements selects the statements that the dialect of t has.
 func chooseDedupStatements(t *sqlTable) dedupStatements {
 	// "reserve" draws sequence numbers ahead of an insert. Of the built-in dialects, only those with concurrent
 	// writers have it. A buffer also needs "last_number", which returns the number drawn last, and "unmodified", which

@@ -1,11 +1,13 @@
 package outboxstore
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
@@ -81,14 +83,13 @@ func (s *forwarderSession) releaseIfDeferred(lane []*leasedRow) bool {
 func (s *forwarderSession) handleBusy(lane []*leasedRow, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.increment(s.f.metrics.Unavailable, c)
-	s.f.errorSaver.add(c, err)
 
 	s.f.breakers.Open(c.Envelope.Topic, now)
 	s.f.logRepeating(logTopicBusy, truncateError(err), s.f.logFields(c))
 
 	const failed = true
 	delay := s.f.breakers.Defer(lane[0].outageRow(), failed, now)
-	s.bufferRelease(lane, delay)
+	s.bufferOutageRelease(lane, err, delay)
 }
 
 // handlePartitionBusy handles a failure of the first of the given rows that affects only one partition of its topic.
@@ -101,11 +102,10 @@ func (s *forwarderSession) handlePartitionBusy(lane []*leasedRow, err error, sta
 	c := lane[0].claimed
 	failed := lane[0].outageRow()
 	s.f.increment(s.f.metrics.Unavailable, c)
-	s.f.errorSaver.add(c, err)
 	s.f.logRepeating(logTopicBusy, truncateError(err), s.f.logFields(c))
 
 	s.failureThrottle.RecordFailure(failed, started, now)
-	s.bufferRelease(lane, s.f.cfg.outageConfig().RetryDelay(failed))
+	s.bufferOutageRelease(lane, err, s.f.cfg.outageConfig().RetryDelay(failed))
 }
 
 // handleUnavailable handles an [ErrUnavailable] failure of the first of the given rows.
@@ -115,14 +115,32 @@ func (s *forwarderSession) handlePartitionBusy(lane []*leasedRow, err error, sta
 func (s *forwarderSession) handleUnavailable(lane []*leasedRow, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.increment(s.f.metrics.Unavailable, c)
-	s.f.errorSaver.add(c, err)
 
-	s.bufferRelease(lane, noDelay) // keep the due time, so that the row's age reflects the outage
+	s.bufferOutageRelease(lane, err, noDelay) // keep the due time, so that the row's age reflects the outage
 
 	// The health check finds the outage through failingSession; see [Forwarder.outageError].
 	s.f.failingSession.Store(s)
 	tripped := s.outageDetector.RecordUnavailable(c.Lease.Seq, err, now)
 	s.handleOutage(err, tripped)
+}
+
+// bufferOutageRelease is like [forwarderSession.bufferRelease], after the first row has failed with an error that does
+// not count as a rejection. The release stores err in that row, so that [Store.FailureGroups] can report it.
+func (s *forwarderSession) bufferOutageRelease(lane []*leasedRow, err error, delay time.Duration) {
+	failed := lane[0]
+	if s.f.servesInbox() || failed.releasedForPause {
+		s.bufferRelease(lane, delay)
+		return
+	}
+
+	failed.doNotPublish = true
+	s.unwritten.releases = append(s.unwritten.releases, Release{
+		Lease:       failed.claimed.Lease,
+		Delay:       delay,
+		outageError: cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error"),
+	})
+
+	s.bufferRelease(lane[1:], noDelay)
 }
 
 // undecidedFailure is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
@@ -222,10 +240,8 @@ func (s *forwarderSession) rejectUndecidedIfBrokerWorks() {
 func (s *forwarderSession) releaseUndecided() {
 	for _, failure := range s.undecided {
 		failed := failure.lane[0]
-		s.f.errorSaver.add(failed.claimed, failure.err)
-
 		delay := s.f.cfg.outageConfig().RetryDelay(failed.outageRow())
-		s.bufferRelease(failure.lane, delay)
+		s.bufferOutageRelease(failure.lane, failure.err, delay)
 	}
 	s.undecided = nil
 }

@@ -186,10 +186,3 @@ func (f *Forwarder) logInfo(line logline.Info, fields watermill.LogFields) {
 	line.Event, line.Message = f.names.adaptLogLine(line.Event, line.Message)
 	line.Log(f.cfg.Logger, f.names.withConsumerField(fields))
 }
-
-var logErrorsNotSaved = logline.Error{
-	Event:   "outbox_errors_not_saved",
-	Message: "Publish errors could not be saved",
-	Detail:  "Messages are not affected, but the summary and the failures may omit them until their next attempt. This line is logged only once.",
-	Remedy:  "Check the database and the connection pool.",
-}

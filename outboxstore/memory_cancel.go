@@ -96,8 +96,7 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 		return result, row.amendmentLock, nil
 	}
 
-	canceled := row.markSeenBy(conn).canceled
-	if result, unchangeable := a.resultIfUnchangeable(row.state, row.neverReachedPublisher(), canceled); unchangeable {
+	if result, unchangeable := a.resultIfUnchangeable(row.stateSeenBy(conn), row.neverReachedPublisher()); unchangeable {
 		return result, nil, nil
 	}
 
@@ -139,7 +138,6 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 
 	for _, a := range lock.amendments {
 		if a.cancel {
-			// As in the SQL store, a canceled row has the state of a published one, and only its mark differs.
 			row.finish(Forwarded, now)
 			row.canceled = true
 			continue
@@ -167,12 +165,20 @@ func (r *memoryRow) neverReachedPublisher() bool {
 	return r.attempt == 0 && r.lastError == "" && !r.errorErased
 }
 
-// markSeenBy returns the row's canceled and erased flags, as the transaction conn sees them. A transaction sees its own
-// uncommitted cancellation, and other transactions do not.
-func (r *memoryRow) markSeenBy(conn uow.Conn) mark {
-	seen := r.mark
-	if r.amendmentLock != nil && r.amendmentLock.conn == conn {
-		seen.canceled = slices.ContainsFunc(r.amendmentLock.amendments, func(a *amendment) bool { return a.cancel })
+// storedState returns the state that the row would have in the outbox table.
+func (r *memoryRow) storedState() State {
+	if r.canceled {
+		return stateCanceled
 	}
-	return seen
+	return r.state
+}
+
+// stateSeenBy returns the row's stored state as the transaction conn sees it. A transaction sees its own uncommitted
+// cancellation, and other transactions do not.
+func (r *memoryRow) stateSeenBy(conn uow.Conn) State {
+	isCancel := func(a *amendment) bool { return a.cancel }
+	if lock := r.amendmentLock; lock != nil && lock.conn == conn && slices.ContainsFunc(lock.amendments, isCancel) {
+		return stateCanceled
+	}
+	return r.storedState()
 }

@@ -151,8 +151,12 @@ func (m *Memory) tryInsert(
 			return row.txEnded
 		}
 
-		b.recordDuplicate(i, row.envelope.clone(), row.seq)
-		b.results[i].applyMark(row.markSeenBy(call.conn)) // a duplicate of a canceled message is a conflict
+		b.recordDuplicate(i, Result{
+			Envelope: row.envelope.clone(),
+			Seq:      row.seq,
+			canceled: row.stateSeenBy(call.conn) == stateCanceled,
+			erased:   row.erased,
+		})
 		return nil
 	}
 

@@ -29,9 +29,9 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 				topic:          row.envelope.Topic,
 				id:             row.envelope.Message.UUID,
 				tenant:         row.envelope.Tenant,
-				state:          string(row.state),
+				state:          string(row.storedState()),
 				isEditOriginal: row.isEditOriginal,
-				mark:           row.mark,
+				erased:         row.erased,
 			}
 
 			// Skip a row that an open transaction has inserted or is completing.
@@ -83,7 +83,7 @@ func (r *memoryRow) erase() {
 		r.lastError = rowformat.EditorLine(editor)
 	}
 
-	// A message without its payload must not be published. A canceled row has the state of a published one.
+	// A message without its payload must not be published.
 	if r.state != Forwarded {
 		r.finish(Forwarded, time.Now())
 		r.canceled = true

@@ -46,10 +46,11 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 			Seq:            row.seq,
 			Attempts:       row.rejections, // counted failures; row.attempt counts claims
 			LastError:      row.lastError,
+			Erased:         row.erased,
 			Until:          row.leaseUntil,
 			Now:            time.Now(),
 		}
-		f.State, f.At = findingState(row.state, row.due, row.finishedAt)
+		f.State, f.At = findingState(row.storedState(), row.due, row.finishedAt)
 		found = append(found, f)
 	}
 
@@ -57,12 +58,9 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq))
 	})
 
-	// Two kinds of row are stored as published: the saved original of an edited message, and a canceled message.
-	// Give them their real states.
+	// The saved original of an edited message is stored as published. It is sorted by its stored topic, as in SQL.
 	for i, f := range found {
-		row := m.rows[f.Seq]
-		found[i] = decodeIfEditOriginal(f, row.due)
-		applyMarkToFinding(&found[i], row.mark)
+		found[i] = decodeIfEditOriginal(f, m.rows[f.Seq].due)
 	}
 
 	// Add why each unfinished message is waiting, such as a paused topic or an earlier row of its ordering key.

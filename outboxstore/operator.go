@@ -1,12 +1,8 @@
 package outboxstore
 
 import (
-	"errors"
-	"fmt"
-
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -18,44 +14,19 @@ type sqlOperator struct {
 	table    *sqlTable
 	ordering *sqlOrdering // rewinds claims and wakes forwarders after a command makes rows claimable
 
-	// These are nil in an inbox queue. They use tables that a database may lack.
-	//
-	//   - marks runs the statements of outbox_cancel.sql, which cancel, reschedule and republish messages. It is named
-	//     after their table, outbox_messages_marks, which records the rows that are canceled or erased.
-	//   - erasures runs the statements of Erase.
-	//   - publishErrors holds the errors that did not count as rejections.
-	//   - states explains to Find why a message is waiting.
-	//   - pauses stores the paused topics.
-	marks, erasures *optional.Feature
-	publishErrors   *activity.PublishErrors
-	states          *msgstate.Reader
-	pauses          *pauses.Table
+	// The remaining fields are zero in an inbox queue.
+	cancelSQL     *sqlrun.Runner          // cancels, reschedules and republishes messages
+	eraseSQL      *sqlrun.Runner          // erases messages
+	publishErrors *activity.PublishErrors // reads the errors that did not count as rejections
+	states        *msgstate.Reader        // explains to Find why a message is waiting
+	pauses        *pauses.Table
 
-	// Whether the dialect has the statements of Find, FailureGroups, RetryNow, Edit and Republish. A custom dialect may
-	// lack them.
-	canFind, canGroupFailures, canRetryNow, canEdit, canRepublish bool
-
-	canReadClock     bool   // List can read the database's time
 	findLatest       string // the statement with which Cancel and Reschedule reread a row that has changed
 	mustLockForErase bool   // Erase must lock its rows first; false on SQLite, which has only one writer
-	canReadPayloads  bool   // an erasure can compare payloads with their copies in the inbox
 }
 
-// newSQLOperator checks once which statements the dialect has. "staged" in a statement's name means an outbox row.
-func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlOperator {
-	db := table.db
-	o := sqlOperator{
-		db:               db,
-		table:            table,
-		ordering:         ordering,
-		marks:            extra.marks,
-		publishErrors:    extra.publishErrors,
-		canFind:          db.Has("find_staged"),
-		canGroupFailures: db.Has("refused"), // reads the errors of dead and retrying rows
-		canRetryNow:      db.Has("hasten"),  // makes scheduled and retrying rows due now
-		canEdit:          db.Has("edit_staged"),
-		canReadClock:     db.Has("clock"),
-	}
+func newSQLOperator(table *sqlTable, ordering *sqlOrdering) sqlOperator {
+	o := sqlOperator{db: table.db, table: table, ordering: ordering}
 
 	// An inbox queue needs none of the rest, because the inbox store has its own operator commands. That store may create
 	// a queue for every message, so building the rest would also be costly.
@@ -63,25 +34,18 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 		return o
 	}
 
-	o.states = msgstate.NewReader(db.Work(), storage.Outbox)
-	o.pauses = pauses.NewTable(db.Work(), storage.Outbox)
+	work := table.db.Work()
+	o.publishErrors = activity.NewPublishErrors(work)
+	o.states = msgstate.NewReader(work, storage.Outbox)
+	o.pauses = pauses.NewTable(work, storage.Outbox)
 
-	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
-	o.mustLockForErase = o.erasures.Has("lock")
-	o.canReadPayloads = o.erasures.Has("payloads")
+	o.eraseSQL = sqlrun.New(work, "outbox_erase.sql")
+	o.mustLockForErase = o.eraseSQL.Has("lock")
 
-	// lock_published locks published rows, and unpublish makes them pending again.
-	o.canRepublish = o.marks.Has("lock_published", "unpublish")
-
-	// On MySQL at Repeatable Read, only the locking read find_latest sees a row's newest version. A dialect without
-	// that statement uses the plain find.
-	o.findLatest = o.marks.FirstAvailable("find_latest", "find")
+	// On MySQL at Repeatable Read, only the locking read find_latest sees a row's newest version. The other databases
+	// use the plain find.
+	o.cancelSQL = sqlrun.New(work, "outbox_cancel.sql")
+	o.findLatest = o.cancelSQL.FirstAvailable("find_latest", "find")
 
 	return o
-}
-
-// missingFileError returns the error for a command whose statements the dialect lacks.
-func (o *sqlOperator) missingFileError(command, file string) error {
-	return fmt.Errorf("outboxstore: %s requires the file %s, which dialect %s does not have: %w",
-		command, file, o.db.Work().Dialect().Name, errors.ErrUnsupported)
 }

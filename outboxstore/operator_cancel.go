@@ -10,7 +10,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -39,10 +38,6 @@ import (
 //
 // Cancel sees the messages that were added earlier in the same transaction. A rollback undoes the
 // cancellation.
-//
-// Cancel returns [errors.ErrUnsupported] if the database lacks migration 3, which adds outbox_messages_marks, or the
-// role lacks privileges on its tables. The transaction then remains usable. A producer that cannot read
-// outbox_messages_marks skips a duplicate of a canceled message without ErrConflict.
 func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
 	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, messageID: messageID, cancel: true})
 }
@@ -108,10 +103,10 @@ func (a amendment) inTimeResult() inbox.ChangeResult {
 
 // resultIfUnchangeable returns the result for a message that can no longer be changed, and true. It returns false if
 // the message can be changed: it is pending and untried, which means that it was never passed to a publisher.
-func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (inbox.ChangeResult, bool) {
+func (a amendment) resultIfUnchangeable(state State, untried bool) (inbox.ChangeResult, bool) {
 	// Repeating a Cancel is in time again, but a canceled message cannot be rescheduled. Erase also cancels messages
 	// that may have reached the broker, so the row must be untried too.
-	if canceled {
+	if state == stateCanceled {
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
 
@@ -161,13 +156,8 @@ func (s *Store) amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, 
 // A new transaction uses Read Committed, where tryAmend can read the row again after a concurrent claim. A savepoint
 // has the isolation level of the caller's transaction.
 func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
-	err = o.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		// Fail if the table of marks is missing or belongs to another outbox. A cancellation could not be recorded.
-		if err := tx.Require(ctx); err != nil {
-			return err
-		}
-
-		result, err = o.tryAmend(ctx, tx, a)
+	err = o.cancelSQL.Do(ctx, func(ctx context.Context) error {
+		result, err = o.tryAmend(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -193,7 +183,7 @@ var errTooLate = errors.New("too late")
 // It first reads the row without a lock, so that it does not lock a row that a forwarder is already publishing. A claim
 // can lease the row between that read and the update, which then changes nothing. The forwarder can also release the
 // row untried, so tryAmend reads it again, and gives up only after several rounds.
-func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbox.ChangeResult, error) {
+func (o *sqlOperator) tryAmend(ctx context.Context, a amendment) (inbox.ChangeResult, error) {
 	const tries = 5
 	for try := range tries {
 		var (
@@ -201,10 +191,9 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			state         string
 			untried       bool
 			key, metadata *string // the ordering key, or nil; the metadata, or nil unless it may contain a delay
-			mark          mark
 		)
 
-		statement := "find" // reads the row with this topic and message ID, and its mark
+		statement := "find" // reads the row with this topic and message ID
 
 		// Twice the row looked changeable but the update missed it. The transaction probably reads an old snapshot,
 		// and would get the same answer again, so read the newest version of the row.
@@ -212,8 +201,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			statement = o.findLatest
 		}
 
-		found, err := tx.Row(ctx, statement, []any{a.topic, a.messageID},
-			&seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
+		found, err := o.cancelSQL.Row(ctx, statement, []any{a.topic, a.messageID}, &seq, &state, &untried, &key, &metadata)
 		if err != nil {
 			return inbox.ChangeResult{}, err
 		}
@@ -221,16 +209,16 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			return inbox.ChangeResult{}, nil
 		}
 
-		if result, unchangeable := a.resultIfUnchangeable(State(state), untried, mark.canceled); unchangeable {
+		if result, unchangeable := a.resultIfUnchangeable(State(state), untried); unchangeable {
 			return result, nil
 		}
 
-		changed, err := o.updateIfUntried(ctx, tx, a, seq, emptyIfNil(metadata))
+		changed, err := o.updateIfUntried(ctx, a, seq, emptyIfNil(metadata))
 		if err != nil {
 			return inbox.ChangeResult{}, err
 		}
 		if changed {
-			return a.inTimeResult(), o.completeAmendment(ctx, tx, a, seq, key)
+			return a.inTimeResult(), o.announceAmendment(ctx, a, key)
 		}
 	}
 
@@ -240,9 +228,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 // updateIfUntried cancels or reschedules row seq, unless a forwarder has claimed it since it was read. The statement
 // "cancel" finishes the row, and "reschedule" sets its due time and metadata. metadata is the row's stored metadata if
 // that may contain a delay, and otherwise "".
-func (o *sqlOperator) updateIfUntried(
-	ctx context.Context, tx optional.Tx, a amendment, seq int64, metadata string,
-) (changed bool, err error) {
+func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int64, metadata string) (changed bool, err error) {
 	args := []any{formatLockTimeout(o.table.limits.lockWait), seq}
 	if !a.cancel {
 		// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
@@ -254,26 +240,21 @@ func (o *sqlOperator) updateIfUntried(
 	// uses it to restore the lock timeout.
 	var changedSeq *int64
 	var ignored string
-	if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
+	if _, err := o.cancelSQL.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
 		return false, err
 	}
 
 	return changedSeq != nil, nil
 }
 
-// completeAmendment completes a successful change of row seq, whose ordering key is key, or nil. A canceled row has the
-// state of a published one, so it gets a mark that tells the two apart. If the change can make a row claimable, this
-// store's forwarders are woken after the commit.
-func (o *sqlOperator) completeAmendment(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
+// announceAmendment wakes this store's forwarders after the commit, if the change can make a row claimable. key is the
+// ordering key of the changed row, or nil.
+func (o *sqlOperator) announceAmendment(ctx context.Context, a amendment, key *string) error {
 	if !a.cancel {
 		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}
 		return o.ordering.announceRowsAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 
-	// "mark" records the cancellation in outbox_messages_marks.
-	if _, err := tx.Exec(ctx, "mark", seq); err != nil {
-		return err
-	}
 	if key == nil {
 		return nil
 	}

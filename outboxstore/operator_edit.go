@@ -37,10 +37,6 @@ func (s *Store) Edit(ctx context.Context, seq int64, change Edit) (Changed, erro
 // edit runs [sqlOperator.editAndRequeue] in a new transaction, even if ctx carries one. After the commit, it wakes the
 // forwarders of all processes.
 func (o *sqlOperator) edit(ctx context.Context, seq int64, change Edit) (Changed, error) {
-	if !o.canEdit {
-		return Changed{}, o.missingFileError("Edit", "edit.sql")
-	}
-
 	// If the database's encoding cannot represent the new text, the edit is repeated with escapes.
 	changed := Changed{Asked: 1}
 	err := storage.RetryEscaped(func(escape func(string) string) error {

@@ -12,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -21,8 +20,7 @@ import (
 // the given message ID or tenant. It then reads the candidates in batches, and locks and erases the selected ones:
 // those that match the whole request and are not yet erased.
 //
-// An erased row remains, without its data, so that duplicates are still detected. Its mark, a record in a separate
-// table, says that it was erased, and whether it was also canceled.
+// An erased row remains, without its data, so that duplicates are still detected.
 //
 // A candidate is gone if no row has its sequence number any more. Either the row was deleted, or a concurrent requeue
 // has moved it to a new number. The eraser cannot tell which, so it treats the candidate as moved, and looks up its
@@ -43,27 +41,13 @@ type Erasure = inbox.Erasure
 //
 // Erase uses several short transactions. It uses the transaction of ctx only for messages that this
 // transaction locks, as it always does on SQLite. Without a MessageID, it scans the whole table.
-// It always scans the saved publish errors, of which there can be many during an outage.
 // Messages that are committed during the call may be missed. After an error, the result counts the
 // data that was erased so far, and it is safe to call Erase again.
 //
-// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, which adds outbox_messages_marks, or the
-// role lacks privileges on its tables. A dry run needs only SELECT privileges.
+// A dry run needs only SELECT privileges.
 //
-// Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
-// library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.
+// Erase fails if PostgreSQL's row-level security can hide rows of the library's tables from the role.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	result, err := s.erase(ctx, e)
-	if err != nil {
-		return result, err
-	}
-
-	erasure.WarnOfRowSecurity(ctx, s.UnitOfWork())
-	return result, nil
-}
-
-// erase is Erase without the warning about row-level security. An erasure that covers both stores calls it directly.
-func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
 	}
@@ -109,7 +93,13 @@ type erasableRow struct {
 	topic, id, tenant string
 	state             string
 	isEditOriginal    bool
-	mark
+	erased            bool
+}
+
+// scanErasableRow reads a row of the statement "read".
+func scanErasableRow(scan sqlrun.Scan) (r erasableRow, err error) {
+	err = scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.isEditOriginal, &r.erased)
+	return r, err
 }
 
 // selectedBy reports whether e matches the row, and the row is not yet erased.
@@ -141,17 +131,16 @@ func (r erasableRow) matchesTopic(topic string) bool {
 func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	for _, r := range rows {
 		result.Messages++
-		if State(r.state) != Forwarded { // neither published nor canceled before
+		if state := State(r.state); state != Forwarded && state != stateCanceled {
 			result.Canceled++
 		}
 	}
 }
 
-// run erases the selected messages, and then the error texts about them, which can contain personal data. Two tables
-// hold such texts: the publish errors that did not count as rejections, and the attempt history of the rejections. run
+// run erases the selected messages, and then their attempt history, whose error texts can contain personal data. It
 // adds its counts to x.result. A dry run only counts.
 func (x *eraser) run(ctx context.Context) error {
-	if err := x.operator.erasures.Require(ctx); err != nil {
+	if err := x.checkAccess(ctx); err != nil {
 		return err
 	}
 
@@ -165,17 +154,27 @@ func (x *eraser) run(ctx context.Context) error {
 		return err
 	}
 
-	// Publish errors are stored by sequence number. A row that was discarded or requeued has left its error under a
-	// number that no longer leads to the message. Therefore delete every obsolete error, which is one whose row is no
-	// longer failing with it, whichever message it belonged to.
-	if !x.DryRun {
-		if err := x.operator.publishErrors.DeleteAllObsolete(ctx); err != nil {
-			return err
-		}
-	}
-
 	// The history comes last. Until a message is erased, a forwarder can reject it again and add another entry.
 	return x.eraseAttempts(ctx)
+}
+
+// checkAccess fails if this role cannot see all rows, or cannot delete attempts. The erasure would otherwise stop after
+// it has erased only a part of the data.
+func (x *eraser) checkAccess(ctx context.Context) error {
+	db := x.operator.eraseSQL
+	if err := erasure.RequireAllRowsVisible(ctx, db.Work()); err != nil {
+		return err
+	}
+	if x.DryRun {
+		return nil
+	}
+
+	// The range is empty, so the statement only checks the privileges.
+	const noTopic, first, last, anyTenant = "", "1", "0", ""
+	return db.Do(ctx, func(ctx context.Context) error {
+		_, err := db.Exec(ctx, "erase_attempts", noTopic, first, last, anyTenant)
+		return err
+	}, uow.At(sql.LevelReadCommitted))
 }
 
 // eraseByID erases the selected rows that have the given message ID. A concurrent requeue gives a row a new
@@ -262,7 +261,7 @@ func (x *eraser) candidatesByTenant(ctx context.Context) ([]erasableRow, error) 
 			return nil, err
 		}
 
-		rows, err := optional.Query(ctx, x.operator.erasures, "of_tenant", []any{after, end, x.Tenant}, scanCandidate)
+		rows, err := sqlrun.Query(ctx, x.operator.eraseSQL, "of_tenant", []any{after, end, x.Tenant}, scanCandidate)
 		if err != nil {
 			return nil, err
 		}
@@ -281,8 +280,8 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 	for batch := range slices.Chunk(candidates, eraseBatchRows) {
 		// Read without locks first, so that only the selected rows are locked.
 		var rows, gone []erasableRow
-		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			rows, gone, err = x.readCandidates(ctx, tx, batch)
+		err := x.operator.eraseSQL.Do(ctx, func(ctx context.Context) (err error) {
+			rows, gone, err = x.readCandidates(ctx, batch)
 			return err
 		}, uow.ReadOnly())
 		if err != nil {
@@ -300,19 +299,19 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 		}
 
 		var erased []erasableRow
-		write := func(ctx context.Context, tx optional.Tx) (err error) {
-			erased, gone, err = x.lockAndErase(ctx, tx, rows)
+		write := func(ctx context.Context) (err error) {
+			erased, gone, err = x.lockAndErase(ctx, rows)
 			return err
 		}
 
-		err = x.operator.erasures.Do(ctx, write, uow.At(sql.LevelReadCommitted))
+		err = x.operator.eraseSQL.Do(ctx, write, uow.At(sql.LevelReadCommitted))
 
 		// The caller may have called Cancel and then Erase in one transaction. That transaction then holds the row's
 		// lock until Erase has returned, so the separate transaction above times out. Only the caller's transaction can
 		// erase such a row, so repeat the write there.
 		work := x.operator.db.Work()
 		if work.Class(err) == dialect.LockTimeout && sqlrun.InTransaction(x.callerCtx, work) {
-			err = x.operator.erasures.Do(x.callerCtx, write)
+			err = x.operator.eraseSQL.Do(x.callerCtx, write)
 
 			// Report no rows as moved. The caller's changes are uncommitted, so a lookup outside its transaction would
 			// find the same rows again, and eraseByID would never end.
@@ -330,26 +329,18 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 }
 
 // readCandidates returns the current versions of the selected candidates, and the candidates that are gone.
-func (x *eraser) readCandidates(
-	ctx context.Context, tx optional.Tx, candidates []erasableRow,
-) (selected, gone []erasableRow, err error) {
-	list := sqlrun.JSON(seqsOf(candidates))
-	present := map[int64]bool{}
-	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
-		var r erasableRow
-		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.isEditOriginal, &r.canceled, &r.erased); err != nil {
-			return err
-		}
+func (x *eraser) readCandidates(ctx context.Context, candidates []erasableRow) (selected, gone []erasableRow, err error) {
+	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read", []any{sqlrun.JSON(seqsOf(candidates))}, scanErasableRow)
+	if err != nil {
+		return nil, nil, err
+	}
 
+	present := map[int64]bool{}
+	for _, r := range rows {
 		present[r.seq] = true
 		if r.selectedBy(x.Erasure) {
 			selected = append(selected, r)
 		}
-
-		return nil
-	})
-	if err != nil {
-		return nil, nil, err
 	}
 
 	gone = slices.DeleteFunc(slices.Clone(candidates), func(r erasableRow) bool { return present[r.seq] })
@@ -357,57 +348,28 @@ func (x *eraser) readCandidates(
 }
 
 // lockAndErase locks the candidates and reads them again, because they may have changed since the read without locks.
-// For those that are still selected, it removes the data, cancels the unpublished ones, writes the marks, and deletes
-// the saved publish errors. It returns those rows with their earlier state, and the candidates that are gone.
-func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
+// For those that are still selected, it removes the data, and cancels the unpublished ones. It returns those rows with
+// their earlier state, and the candidates that are gone.
+func (x *eraser) lockAndErase(ctx context.Context, candidates []erasableRow) (erased, gone []erasableRow, err error) {
 	// "lock" locks the candidates' rows until the transaction ends. SQLite has no such statement, because it allows
 	// only one writer at a time.
 	if x.operator.mustLockForErase {
 		timeout := formatLockTimeout(x.operator.table.limits.lockWait)
-		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
+		if _, err := x.operator.eraseSQL.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
 			return nil, nil, err
 		}
 	}
 
-	erased, gone, err = x.readCandidates(ctx, tx, candidates)
+	erased, gone, err = x.readCandidates(ctx, candidates)
 	if err != nil {
 		return nil, nil, err
 	}
-
-	// Unpublished rows are canceled, because a message must not be published without its data. Rows that were already
-	// canceled join that list, because the statement "mark" would otherwise clear the cancellation in their mark.
-	var canceled, published []int64
-	for _, r := range erased {
-		if r.canceled || State(r.state) != Forwarded {
-			canceled = append(canceled, r.seq)
-		} else {
-			published = append(published, r.seq)
-		}
+	if len(erased) == 0 {
+		return nil, gone, nil
 	}
 
-	// "erase" empties the columns with data. "cancel" gives the unpublished rows the state Forwarded, so that no claim
-	// takes them, and ends their leases.
-	if err := execForSeqs(ctx, tx, "erase", seqsOf(erased)); err != nil {
-		return nil, nil, err
-	}
-	if err := execForSeqs(ctx, tx, "cancel", canceled); err != nil {
-		return nil, nil, err
-	}
-
-	// "mark" records that the rows are erased. Its last argument says whether they are also canceled.
-	const (
-		erasedAndCanceled = true
-		erasedOnly        = false
-	)
-	if err := execForSeqs(ctx, tx, "mark", canceled, erasedAndCanceled); err != nil {
-		return nil, nil, err
-	}
-	if err := execForSeqs(ctx, tx, "mark", published, erasedOnly); err != nil {
-		return nil, nil, err
-	}
-
-	// This call must follow "cancel", which makes the errors of these rows obsolete.
-	if err := x.operator.publishErrors.DeleteObsoleteOf(ctx, seqsOf(erased)); err != nil {
+	// "erase" also ends the rows' leases, so a forwarder that is publishing one of them cannot store another error.
+	if _, err := x.operator.eraseSQL.Exec(ctx, "erase", sqlrun.JSON(seqsOf(erased))); err != nil {
 		return nil, nil, err
 	}
 
@@ -416,7 +378,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 
 // queryRow runs a query that returns at most one row. It leaves dest unchanged if there is none.
 func (x *eraser) queryRow(ctx context.Context, statement string, args []any, dest ...any) error {
-	_, err := optional.Query(ctx, x.operator.erasures, statement, args, func(scan sqlrun.Scan) (struct{}, error) {
+	_, err := sqlrun.Query(ctx, x.operator.eraseSQL, statement, args, func(scan sqlrun.Scan) (struct{}, error) {
 		return struct{}{}, scan(dest...)
 	})
 	return err

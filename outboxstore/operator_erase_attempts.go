@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -83,8 +82,8 @@ func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last st
 	}
 
 	if n > 0 && !x.DryRun {
-		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			n, err = tx.Exec(ctx, "erase_attempts", args...)
+		err := x.operator.eraseSQL.Do(ctx, func(ctx context.Context) (err error) {
+			n, err = x.operator.eraseSQL.Exec(ctx, "erase_attempts", args...)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {

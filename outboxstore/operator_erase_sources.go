@@ -8,7 +8,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -34,7 +33,7 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 // readSources adds a source to sources for each message ID that the erasure selects. It leaves the entries that sources
 // already has unchanged, and does not read their rows again.
 func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
-	if err := x.operator.erasures.Require(ctx); err != nil {
+	if err := x.checkAccess(ctx); err != nil {
 		return err
 	}
 
@@ -47,8 +46,8 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	rows = slices.DeleteFunc(rows, alreadyRead)
 
 	for batch := range slices.Chunk(rows, eraseBatchRows) {
-		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			return x.addSources(ctx, tx, sources, batch)
+		err := x.operator.eraseSQL.Do(ctx, func(ctx context.Context) error {
+			return x.addSources(ctx, sources, batch)
 		}, uow.ReadOnly())
 		if err != nil {
 			return err
@@ -70,22 +69,22 @@ func (x *eraser) candidates(ctx context.Context) ([]erasableRow, error) {
 // addSources adds the candidates that the erasure selects to sources. It runs two statements on all candidates: "read"
 // returns the columns that decide the selection, and "payloads" returns the payloads. An erased row has no payload
 // left, so it only sets its source's Erased flag.
-func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasableRow) error {
+func (x *eraser) addSources(ctx context.Context, sources erasure.Sources, candidates []erasableRow) error {
 	list := sqlrun.JSON(seqsOf(candidates))
 	intact := map[int64]erasableRow{} // the selected rows that still have their payloads, by sequence number
 
-	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
-		var r erasableRow
+	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read", []any{list}, scanErasableRow)
+	if err != nil {
+		return err
+	}
 
-		// Leave r.erased false, because selectedBy skips erased rows. A row that an earlier call has erased can still
-		// have copies in the inbox, so it must become a source too.
-		var erased bool
-		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.isEditOriginal, &r.canceled, &erased)
-		if err != nil {
-			return err
-		}
+	for _, r := range rows {
+		// selectedBy skips erased rows. A row that an earlier call has erased can still have copies in the inbox, so it
+		// must become a source too.
+		erased := r.erased
+		r.erased = false
 		if !r.selectedBy(x.Erasure) {
-			return nil
+			continue
 		}
 
 		if sources[r.id] == nil {
@@ -100,20 +99,9 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		} else {
 			intact[r.seq] = r
 		}
-
-		return nil
-	})
-	if err != nil {
-		return err
 	}
 
-	// A custom dialect can lack "payloads". The inbox then cannot compare its rows with the sources, and reports
-	// them as unverified.
-	if !x.operator.canReadPayloads {
-		return nil
-	}
-
-	return tx.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
+	return x.operator.eraseSQL.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var payload []byte
 		if err := scan(&seq, &payload); err != nil {

@@ -31,8 +31,8 @@ const (
 // The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
 // due time instead, or the current time if that is earlier.
 //
-// With the table outbox_messages_errors (migration 8), the groups include messages whose errors did not count as
-// rejections, for example because the broker is unavailable; see [inbox.FailureGroup.Uncounted].
+// The groups include messages whose errors did not count as rejections, for example because the broker is
+// unavailable; see [inbox.FailureGroup.Uncounted].
 //
 // To list, requeue or discard the other messages of a group, set [Filter.Topic] to the group's Topic
 // and [Filter.Group] to its Error.
@@ -43,16 +43,11 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	return s.operator.failureGroups(ctx, filter)
 }
 
-// failureGroups groups the failures from two places: the outbox rows that were rejected, and the separate table of
-// uncounted errors, which are publish errors that did not count as rejections. It only reads, and never uses the
-// transaction of ctx.
+// failureGroups groups the failures of two kinds of rows: those that were rejected, and those with an uncounted error,
+// which is a publish error that did not count as a rejection. It only reads, and never uses the transaction of ctx.
 //
 // filter.Group is a group's pattern: its error text with placeholders for the variable parts.
 func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
-	if !o.canGroupFailures {
-		return found, o.missingFileError("FailureGroups", "failures.sql")
-	}
-
 	// The database can search only for one substring. Without filter.Error, give it a fixed part of the pattern, and
 	// match the whole pattern in Go below.
 	errorPart := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
@@ -111,10 +106,9 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	}
 
 	// Only a row that has been claimed can have an uncounted error, so skip that query if there is no such row. With
-	// MoreFailing, such a row may be among those that were not examined. An inbox queue has no table of uncounted
-	// errors.
+	// MoreFailing, such a row may be among those that were not examined.
 	mayHaveUncounted := anyRowClaimed || found.MoreFailing
-	if !o.table.isOutbox() || !mayHaveUncounted {
+	if !mayHaveUncounted {
 		return found, nil
 	}
 

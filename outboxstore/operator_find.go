@@ -28,8 +28,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	return s.operator.find(ctx, l)
 }
 
-// find reads the matching rows, and then adds what other tables know: whether a row was canceled or erased (its mark),
-// and why an unfinished row is waiting.
+// find reads the matching rows, and then adds why an unfinished row is waiting.
 func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	// Stay out of the application's transaction, so that a failed query cannot abort it. Unlike uow.Detach, this call
 	// keeps a read-only transaction that the library has begun for several queries; see [sqlrun.Runner.InSharedReadTx].
@@ -40,14 +39,6 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 		return nil, err
 	}
 
-	// Only rows that are stored as published can have a mark. The originals of edited messages are stored that way too.
-	mayHaveMark := func(f *inbox.Finding) (int64, bool) {
-		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
-	}
-	if err := applyMarks(ctx, o.marks, found, mayHaveMark, applyMarkToFinding); err != nil {
-		return nil, wrap("find", err)
-	}
-
 	if err := o.states.SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, wrap("find", err)
 	}
@@ -55,22 +46,9 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 	return found, nil
 }
 
-// applyMarkToFinding applies a row's mark to f. A canceled row is stored as published, so Find would otherwise report
-// that its message was sent.
-func applyMarkToFinding(f *inbox.Finding, m mark) {
-	f.Erased = m.erased
-	if m.canceled {
-		f.State = inbox.StateCanceled
-	}
-}
-
-// findRows returns the matching rows as the outbox table stores them, so a canceled row appears as published. Unlike
-// find, it uses the transaction of ctx if there is one. Erase also calls it, to look up rows by message ID.
+// findRows returns the matching rows. Unlike find, it uses the transaction of ctx if there is one. Erase also calls it,
+// to look up rows by message ID.
 func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
-	if !o.canFind {
-		return nil, o.missingFileError("Find", "find.sql")
-	}
-
 	// In these names, "staged" means an outbox row in any state.
 	statement := "find_staged"
 	args := []any{l.MessageID}
@@ -99,14 +77,14 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	return found, nil
 }
 
-// scanFinding reads a row of find_staged or find_staged_key, which return the same columns. The last four are the row's
-// due time, its finish time, the expiry of its lease, and the database's current time.
+// scanFinding reads a row of find_staged or find_staged_key, which return the same columns. The last five are the row's
+// due time, its finish time, the expiry of its lease, the database's current time, and whether the row is erased.
 func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time
 	err = scan(
 		&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey,
-		&f.Attempts, &f.LastError, &due, &finished, &until, &now,
+		&f.Attempts, &f.LastError, &due, &finished, &until, &now, &f.Erased,
 	)
 
 	f.State, f.At = findingState(State(state), due.UTC(), finished.UTC())
@@ -135,7 +113,7 @@ func decodeIfEditOriginal(f inbox.Finding, due time.Time) inbox.Finding {
 }
 
 // findingState converts a row's state to the state that Find reports. It also returns the time that
-// Find reports: the finish time for published and dead rows, and the due time otherwise.
+// Find reports: the finish time for finished rows, and the due time otherwise.
 func findingState(state State, due, finished time.Time) (inbox.State, time.Time) {
 	switch state {
 	case Pending:
@@ -144,6 +122,8 @@ func findingState(state State, due, finished time.Time) (inbox.State, time.Time)
 		return inbox.StatePublishing, due
 	case Forwarded:
 		return inbox.StatePublished, finished
+	case stateCanceled:
+		return inbox.StateCanceled, finished
 	case Dead:
 		return inbox.StateDead, finished
 	}

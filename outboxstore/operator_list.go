@@ -40,6 +40,9 @@ const (
 	Edited State = "edited"
 )
 
+// stateCanceled is the stored state of a canceled row. A [Row] reports it as [Forwarded], and sets Canceled.
+const stateCanceled State = "canceled"
+
 // Row is an outbox row, as returned by [Store.List] and [Store.Read].
 type Row struct {
 	// Seq is the row's sequence number. Requeuing a row assigns a new one.
@@ -117,7 +120,7 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 	return s.operator.list(ctx, filter)
 }
 
-// list reads one page of matching rows without their payloads, and then sets their Canceled and Erased fields.
+// list reads one page of matching rows without their payloads.
 func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 	now, err := o.clockFor(ctx, filter)
 	if err != nil {
@@ -131,18 +134,14 @@ func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 		return nil, wrap("list", err)
 	}
 
-	if err := o.loadMarks(ctx, rows); err != nil {
-		return nil, wrap("list", err)
-	}
-
 	return rows, nil
 }
 
 // clockFor returns the time from which [Filter.matches] measures the age of edited rows. It queries the database's
-// clock only if filter needs it, and only if the dialect can. Otherwise it returns the process's time.
+// clock only if filter needs it. Otherwise it returns the process's time.
 func (o *sqlOperator) clockFor(ctx context.Context, filter Filter) (time.Time, error) {
 	comparesAgeInGo := filter.State == Edited && filter.Age > 0
-	if !comparesAgeInGo || !o.canReadClock {
+	if !comparesAgeInGo {
 		return time.Now(), nil
 	}
 
@@ -170,29 +169,12 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 		return Row{}, wrap("read", err)
 	}
 
-	if err := o.loadMarks(ctx, rows); err != nil {
-		return Row{}, wrap("read", err)
-	}
-
 	// If the row does not exist, the page starts at a later row.
 	if len(rows) == 0 || rows[0].Seq != seq {
 		return Row{}, ErrNoRow
 	}
 
 	return rows[0], nil
-}
-
-// loadMarks sets Canceled and Erased in rows. It reads them from the rows' marks, which are records in a separate
-// table. Only rows that are stored as published can have a mark, so no others are looked up.
-//
-// Like page, it ignores the transaction of ctx, so the marks do not come from an older snapshot than the rows.
-func (o *sqlOperator) loadMarks(ctx context.Context, rows []Row) error {
-	mayHaveMark := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
-
-	return applyMarks(uow.Detach(ctx), o.marks, rows, mayHaveMark, func(r *Row, m mark) {
-		r.Canceled = m.canceled
-		r.Erased = m.erased
-	})
 }
 
 // Values for the payload argument of the list statement.
@@ -202,12 +184,12 @@ const (
 )
 
 // page runs the statement "list" in a separate transaction, and returns up to f.Limit rows in sequence order. It
-// ignores f.Group, and does not set Canceled and Erased. f.Limit must be set; see [Filter.setDefaultsAndValidate].
+// ignores f.Group. f.Limit must be set; see [Filter.setDefaultsAndValidate].
 func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (found []Row, err error) {
 	return sqlrun.AllInNewTx(ctx, o.db, "list", f.listArgs(readPayloads), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 
-// scanRow reads a row of the list statement: the [messageColumns], followed by seven columns about the row's state.
+// scanRow reads a row of the list statement: the [messageColumns], followed by eight columns about the row's state.
 func scanRow(scan sqlrun.Scan) (Row, error) {
 	var columns messageColumns
 	var row Row
@@ -215,18 +197,23 @@ func scanRow(scan sqlrun.Scan) (Row, error) {
 	var owner, lastError *string
 	var until, finished storage.Time
 
-	err := scan(append(columns.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
+	err := scan(append(columns.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished, &row.Erased)...)
 	if err != nil {
 		return row, err
 	}
 
 	row.Seq = columns.seq
-	row.State = State(state)
 	row.Owner = emptyIfNil(owner)
 	row.LastError = emptyIfNil(lastError)
 	row.LeaseUntil = until.UTC()
 	row.FinishedAt = finished.UTC()
 	row.Envelope, row.Fault = columns.envelope()
+
+	row.State = State(state)
+	if row.State == stateCanceled {
+		row.State = Forwarded
+		row.Canceled = true
+	}
 
 	return row.decodeIfEditOriginal(), nil
 }

@@ -72,15 +72,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	return s.operator.retryNow(ctx, seqs)
-}
-
-// retryNow runs "hasten", which sets the due time to now for the pending rows among seqs that are due later.
-func (o *sqlOperator) retryNow(ctx context.Context, seqs []int64) (Changed, error) {
-	if !o.canRetryNow {
-		return Changed{}, o.missingFileError("RetryNow", "hasten.sql")
-	}
-	return o.makeDue(ctx, "hasten", seqs)
+	return s.operator.makeDue(ctx, "hasten", seqs)
 }
 
 // runInPages runs a statement on the given rows, in one separate transaction per page of [MaxPage] rows. It ignores a

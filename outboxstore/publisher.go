@@ -330,7 +330,7 @@ func appendFailingOnConflict(ctx context.Context, store appender, envelopes []En
 	}
 
 	for i, r := range results {
-		if r.mark.canceled {
+		if r.canceled {
 			return nil, fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
 				ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}

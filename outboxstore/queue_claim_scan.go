@@ -35,7 +35,6 @@ type unfilteredClaim struct {
 	rows      []Claimed       // the rows leased so far
 	took      time.Duration   // total duration of the claim statements
 
-	canFindByDueTime   bool
 	hasPlannerSettings bool // in the current transaction
 }
 
@@ -121,7 +120,8 @@ func (c *unfilteredClaim) scanKeys(ctx context.Context) error {
 		// A whole segment has not filled the claim, so most keys may not be due. Finding keys by due
 		// time keeps scheduled messages from delaying the others.
 		reachedLastKey := stoppedAtKey == ""
-		if !reachedLastKey && c.canFindByDueTime && !triedDueKeys {
+		canFindByDueTime := c.queue.sql.claimDueKeys.name != sqlrun.NoStatement
+		if !reachedLastKey && canFindByDueTime && !triedDueKeys {
 			searchedAll, err := c.claimDueKeys(ctx)
 			if err != nil {
 				return err
@@ -235,15 +235,12 @@ func (c *unfilteredClaim) claimDueKeys(ctx context.Context) (searchedAll bool, e
 	// This statement finds keys by due time, and does not use the key mark.
 	pos.KeysFrom = cursor.NoKeyMark
 
-	// The statement needs an index that a down migration can drop. That is not an error, because the caller can scan
-	// the keys instead. RecordIfIndexDropped recognizes the failure, and also caches that the index is missing.
 	found, err := c.leaseInTransaction(ctx, c.queue.sql.claimDueKeys, pos)
-	indexDropped := c.queue.db.RecordIfIndexDropped(err)
-	if err != nil && !indexDropped {
+	if err != nil {
 		return false, err
 	}
 
-	searchedAll = !indexDropped && found.stoppedAtKey == ""
+	searchedAll = found.stoppedAtKey == ""
 	c.scan.RecordDueKeysClaim(cursorRows(found.rows), searchedAll, time.Now())
 	return searchedAll, nil
 }
@@ -313,29 +310,15 @@ func (c *unfilteredClaim) leaseInTransaction(
 	return found, nil
 }
 
-// leaseMany runs the general form of a claim statement in the transaction of ctx, with a new lease token. It also
-// updates c.canFindByDueTime, which scanKeys reads afterward.
+// leaseMany runs the general form of a claim statement in the transaction of ctx, with a new lease token.
 func (c *unfilteredClaim) leaseMany(
 	ctx context.Context, statement claimStatement, pos cursor.Position,
 ) (found claimResult, err error) {
-	q := c.queue
-	leaseToken := rand.Text()
-
 	if err := c.applyPlannerSettingsOnce(ctx); err != nil {
 		return found, err
 	}
 
-	// Finding keys by due time requires the optional indexes on outbox_messages (migration 5).
-	if q.sql.claimDueKeys.name != sqlrun.NoStatement {
-		c.canFindByDueTime, err = q.db.HasOptionalIndexes(ctx)
-		if err != nil {
-			return found, err
-		}
-	}
-	if statement == q.sql.claimDueKeys && !c.canFindByDueTime { // the indexes were dropped
-		return claimResult{stoppedAtKey: stoppedIncomplete}, nil
-	}
-
+	leaseToken := rand.Text()
 	return c.query(ctx, statement, c.args(pos, leaseToken), leaseToken)
 }
 
@@ -377,6 +360,9 @@ func (c *unfilteredClaim) query(
 ) (found claimResult, err error) {
 	var row claimColumns
 	dest := row.dest()
+	if c.queue.table.isOutbox() {
+		dest = append(dest, &row.unclassified)
+	}
 	if statement.returnsExpired {
 		dest = append(dest, &row.leaseExpired)
 	}
@@ -413,20 +399,13 @@ func (c *unfilteredClaim) args(pos cursor.Position, leaseToken string) []any {
 	q := c.queue
 	request := c.remaining
 
-	// The order is that of $1 to $9 in the statement claim_marked. The oldest statement, claim, takes only these,
-	// followed by the name of an inbox queue.
+	// The order is that of $1 to $10 in the statement claim_marked.
 	args := []any{
 		request.Owner, leaseToken, request.Lease.Microseconds(),
 		request.Limit, request.PerKey,
-		pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full,
+		pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full, request.MaxBytes,
 	}
 
-	// Newer statements continue with the byte limit, then the name and topic of an inbox queue, and then the key mark.
-	if !q.sql.takesMaxBytes {
-		return q.table.withQueueName(args...)
-	}
-
-	args = append(args, request.MaxBytes)
 	if !q.table.isOutbox() {
 		args = append(args, *q.table.queueName, c.topic)
 	}

@@ -27,14 +27,9 @@ import (
 // Rows from other processes or joined transactions, scheduled rows, retries and expired leases can wait for those
 // steps.
 //
-// With the optional indexes on outbox_messages (migration 5), both steps skip the backlog of the excluded topics. A
-// search still reads excluded rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a search
-// holds the write lock.
+// Both steps skip the backlog of the excluded topics. A search still reads excluded rows with an ordering key while at
+// least 1,000 selected ones are due. On SQLite, a search holds the write lock.
 func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
-	if !q.sql.canFilter {
-		return nil, errDialectCannotFilter
-	}
-
 	filterCursor := q.cursors.OfFilter(filter)
 
 	// One transaction examines a limited number of ordering keys. If it leases nothing although keys remain, continue
@@ -162,7 +157,7 @@ func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, 
 	}
 
 	var row claimColumns
-	dest := row.dest()
+	dest := append(row.dest(), &row.unclassified)
 	err := q.db.Each(ctx, "claim_topics", args, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err

@@ -83,10 +83,7 @@ func (q *sqlQueue) complete(ctx context.Context, leases []Lease, keep bool) (int
 	change := leaseChange{op: "complete", statement: statement.name}
 	list := wireLeases(leases)
 	inTransaction := func(ctx context.Context) ([]int64, error) {
-		if statement.groupsByLeaseToken {
-			return q.updateInTransaction(ctx, change, list, []any{sqlrun.JSON(groupByLeaseToken(leases))})
-		}
-		return q.updateInTransaction(ctx, change, list, []any{sqlrun.JSON(list)})
+		return q.updateInTransaction(ctx, change, len(leases), []any{sqlrun.JSON(groupByLeaseToken(leases))})
 	}
 
 	name, label := q.autocommit.choose(statement, time.Now())

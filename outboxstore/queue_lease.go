@@ -33,6 +33,8 @@ type Release struct {
 	// therefore its position in the claim order.
 	Delay time.Duration
 
+	outageError string // why the publish has failed, if it did; see [forwarderSession.bufferOutageRelease]
+
 	//lint:ignore U1000 package backend reaches the field through its promoted methods
 	releaseOptions
 }
@@ -50,7 +52,7 @@ type wireLease struct {
 	Unused  int    `json:"unused,omitempty"`  // subtracted from the row's attempts
 	Held    bool   `json:"held"`              // see [storage.Rejection.Hold]
 
-	unclassified bool // the rejection is due to an unclassified error
+	Unclassified int `json:"unclassified,omitempty"` // added to the row's unclassified rejections
 }
 
 // Complete marks rows that [Store.Claim] has leased as published, and returns the number of rows
@@ -95,6 +97,7 @@ func (q *sqlQueue) release(ctx context.Context, releases []Release) (int, error)
 			Seq:     r.Lease.Seq,
 			Receipt: r.Lease.Receipt,
 			Delay:   max(0, r.Delay.Microseconds()),
+			Error:   r.outageError,
 			Unused:  r.attemptsToUndo(),
 		}
 	}
@@ -136,9 +139,9 @@ func validateRenewal(lease time.Duration) error {
 type leaseChange struct {
 	op        string // see [LeaseLostError.Op]
 	statement string
-	// afterUpdate, if not nil, runs after the statement, in its transaction. It gets the requested leases, and the
-	// sequence numbers of the rows that changed. Reject uses it to record the errors.
-	afterUpdate func(ctx context.Context, list []wireLease, changed []int64) error
+	// afterUpdate, if not nil, runs after the statement, in its transaction. It gets the sequence numbers of the rows
+	// that changed. Reject uses it to record the errors.
+	afterUpdate func(ctx context.Context, changed []int64) error
 }
 
 // updateLeasedRows runs a statement that releases, renews or rejects the leased rows in list, and returns the
@@ -146,23 +149,33 @@ type leaseChange struct {
 func (q *sqlQueue) updateLeasedRows(
 	ctx context.Context, c leaseChange, list []wireLease, more ...any,
 ) (int, error) {
-	return q.writeUncanceled(ctx, c.op, list, func(ctx context.Context) ([]int64, error) {
-		args := append([]any{sqlrun.JSON(list)}, more...)
-		return q.updateInTransaction(ctx, c, list, args)
+	return q.writeUncanceled(ctx, c.op, list, func(ctx context.Context) (changed []int64, err error) {
+		// RetryEscaped first calls the function with an escape that changes nothing. If the database's encoding, such as
+		// LATIN1, cannot represent an error text, it calls the function again with one that escapes non-ASCII characters.
+		err = storage.RetryEscaped(func(escape func(string) string) (err error) {
+			for i := range list {
+				list[i].Error = escape(list[i].Error)
+			}
+
+			args := append([]any{sqlrun.JSON(list)}, more...)
+			changed, err = q.updateInTransaction(ctx, c, len(list), args)
+			return err
+		})
+		return changed, err
 	})
 }
 
-// updateInTransaction runs the statement of c with args in a new transaction, and then c.afterUpdate, which is the only
-// user of the leases in list. It returns the sequence numbers of the changed rows.
+// updateInTransaction runs the statement of c with args in a new transaction, and then c.afterUpdate. It returns the
+// sequence numbers of the changed rows, of which there are at most maxRows.
 //
 // The transaction uses Read Committed. If another claim takes over a row concurrently, the statement then sees the new
 // lease token and skips the row, where a stricter level could fail.
 func (q *sqlQueue) updateInTransaction(
-	ctx context.Context, c leaseChange, list []wireLease, args []any,
+	ctx context.Context, c leaseChange, maxRows int, args []any,
 ) (changed []int64, err error) {
 	err = q.db.InNewTx(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so start each try with an empty result.
-		changed = make([]int64, 0, len(list))
+		changed = make([]int64, 0, maxRows)
 		if err := q.db.Each(ctx, c.statement, args, appendSeq(&changed)); err != nil {
 			return err
 		}
@@ -170,7 +183,7 @@ func (q *sqlQueue) updateInTransaction(
 		if c.afterUpdate == nil {
 			return nil
 		}
-		return c.afterUpdate(ctx, list, changed)
+		return c.afterUpdate(ctx, changed)
 	}, uow.At(sql.LevelReadCommitted))
 	return changed, err
 }

@@ -23,7 +23,6 @@ type Stats struct {
 	// running rows. Dead is the number of dead rows.
 	Pending, Leased, Dead int64
 	// OldestAge is how long the oldest unclaimed row has been due, or 0 if no such row is due.
-	// Without the indexes of migration 5, only [StatsLimit] rows with an ordering key are considered.
 	OldestAge time.Duration
 }
 

@@ -1,17 +1,12 @@
 package outboxstore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // sqlTable describes the rows on which the components of a [Store] work: the outbox, or one queue of
@@ -89,32 +84,4 @@ func (t *sqlTable) explainSeqConflict(err error) error {
 func (t *sqlTable) staleSequenceError() error {
 	table := t.db.Work().Dialect().Names().Rewrite(t.defaultName())
 	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
-}
-
-// optionalTables holds the tables for operator controls and publish errors (migrations 3, 7 and 8) that several
-// components use. A database may lack them. The fields are nil in an inbox queue.
-type optionalTables struct {
-	marks              *optional.Feature       // which rows were canceled or erased; see [mark]
-	unclassifiedCounts *optional.Feature       // how many of a row's rejections were not blamed on the message
-	history            *activity.History       // the errors of earlier attempts
-	publishErrors      *activity.PublishErrors // the errors that did not count as rejections
-}
-
-func newOptionalTables(work *uow.UnitOfWork) optionalTables {
-	return optionalTables{
-		marks:              optional.New(work, "outbox_cancel.sql"),
-		unclassifiedCounts: optional.New(work, "outbox_unclassified.sql"),
-		history:            activity.NewHistory(work, storage.Outbox),
-		publishErrors:      activity.NewPublishErrors(work),
-	}
-}
-
-// execForSeqs runs a statement with seqs as a JSON array in its first argument, followed by more. If seqs is empty, it
-// saves the round trip and does nothing.
-func execForSeqs(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
-	if len(seqs) == 0 {
-		return nil
-	}
-	_, err := tx.Exec(ctx, statement, append([]any{sqlrun.JSON(seqs)}, more...)...)
-	return err
 }

@@ -9,7 +9,7 @@
 -- The table outbox_messages_ids enforces uniqueness. It has one identity row for each message's
 -- topic and ID, and another for its tenant and idempotency key, if it has a key.
 
--- The SQL fragments below fill in the placeholders of the claim, release and stats statements in
+-- The SQL fragments below fill in the placeholders of the claim and stats statements in
 -- parts.sql, which the outbox shares with the inbox. Most are empty, because the outbox is a single
 -- queue and has no consumers.
 
@@ -29,8 +29,9 @@ pending
 
 -- part: and_topic
 
--- Only the parts.sql of earlier releases uses this part.
--- part: by_queue
+-- The last column of a claim.
+-- part: and_expired
+, o.unclassified
 
 -- part: keys_after
 {anew '' AS nothing} STRAIGHT_JOIN outbox_messages AS y FORCE INDEX (outbox_messages_order) ON y.lane > CONCAT({1}, a.nothing)
@@ -131,12 +132,13 @@ FROM outbox_messages WHERE seq = {first};
 -- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time and due time.
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
+-- erased.
 --
 -- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 -- name: find
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
 FROM {ids $1}
 STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id)),
@@ -149,7 +151,7 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
 -- reached the last key. If nothing was leased, the result is one row in which all other columns are
 -- NULL. The other columns are sequence number, topic, message ID, tenant, idempotency key, ordering
 -- key, payload, metadata, content type, source, occurrence time, due time, number of claims, number
--- of rejections and lease expiry.
+-- of rejections, lease expiry and number of unclassified rejections.
 --
 -- Arguments:
 --   $1   lease owner
@@ -296,7 +298,8 @@ SELECT {now};
 -- name: complete_claims
 SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 UPDATE {claims} {row outbox_messages}
-SET o.state = 'forwarded', o.finished_at = {now}, o.lane = NULL, {unleased}
+SET o.state = 'forwarded', o.finished_at = {now}, o.lane = NULL, {unleased},
+    o.outage_error = NULL, o.outage_since = NULL, o.outage_seen_at = NULL
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Deletes leased rows whose messages have been published. The library runs it instead of
@@ -323,11 +326,21 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, lease_token, delay, unused}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, unused, error}.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
--- publisher and its claim must not count, and absent otherwise.
+-- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
+-- failed without a rejection. It becomes the outage error of a row that has no rejections.
 -- name: release
-{release};
+{held};
+UPDATE {leases} {row outbox_messages}
+SET o.state = 'pending', {unleased}, o.due_at = {delayed}, o.attempt = o.attempt - COALESCE(g.unused, 0),
+    o.outage_error = IF({in_outage}, g.error, o.outage_error),
+    o.outage_since = IF({in_outage}, COALESCE(o.outage_since, {now}), o.outage_since),
+    o.outage_seen_at = IF({in_outage}, {now}, o.outage_seen_at)
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
+
+-- part: in_outage
+g.error IS NOT NULL AND o.rejections = 0
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
 -- are affected, and their sequence numbers are returned.
@@ -347,18 +360,21 @@ UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.lea
 --     sets "held" after a publisher panic.
 --   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
 --
--- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
+-- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
 --
 -- The new count is computed in a derived table, because an assignment in a multi-table UPDATE may
 -- read a column that the same statement has already changed. The LIMIT stops the optimizer from
 -- merging the derived table into the UPDATE.
 -- name: reject
 {held};
-UPDATE (SELECT o.seq, g.delay, g.error, g.held, o.rejections + 1 AS rejections, o.rejections + 1 >= g.allowed AS dies
-        FROM {leases} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased'
+UPDATE (SELECT o.seq, g.delay, g.error, g.held, o.rejections + 1 AS rejections, o.rejections + 1 >= g.allowed AS dies,
+               o.unclassified + COALESCE(g.unclassified, 0) AS unclassified
+        FROM {rejections} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased'
         LIMIT 1000000) AS g
 {row outbox_messages}
-SET o.rejections = g.rejections, o.last_error = g.error,
+SET o.rejections = g.rejections, o.unclassified = g.unclassified, o.last_error = g.error,
+    o.outage_error = NULL, o.outage_since = NULL, o.outage_seen_at = NULL,
     o.state = IF(g.dies, 'dead', IF(g.held, 'leased', 'pending')),
     o.finished_at = IF(g.dies, {now}, NULL), o.lane = IF(g.dies, NULL, o.ordering_key),
     o.lease_token = IF(g.held AND NOT g.dies, o.lease_token, NULL),
@@ -366,12 +382,26 @@ SET o.rejections = g.rejections, o.last_error = g.error,
     o.lease_until = IF(g.held AND NOT g.dies, o.lease_until, NULL),
     o.due_at = IF(g.dies OR g.held, o.due_at, {delayed});
 
+-- Expands the argument of reject into the table g.
+-- part: rejections
+JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64) PATH '$.lease_token', delay BIGINT PATH '$.delay',
+    error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed',
+    unclassified INT PATH '$.unclassified')) AS g
+
 -- Deletes old rows from outbox_messages_numbers, which gains a row for each reserved block of
 -- sequence numbers. The newest row is kept.
 --
 -- Arguments: $1 maximum number of rows to delete.
 -- name: purge_numbers
 {purge_numbers};
+
+-- Returns up to $1 rows that have an outage error.
+--
+-- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
+-- time.
+-- name: outage_errors
+SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
+FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS NOT NULL ORDER BY outage_since LIMIT $1;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
@@ -389,10 +419,10 @@ o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_
 --
 -- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
 -- metadata, content type, source, occurrence time, due time, state, number of claims, number of
--- rejections, lease owner, lease expiry, last error and finish time.
+-- rejections, lease owner, lease expiry, last error, finish time and erased.
 --
 -- Arguments:
---   $1  stored state, or '' for any
+--   $1  stored state, or '' for any; 'forwarded' includes the canceled rows
 --   $2  sequence number after which the page starts
 --   $3  topic, or '' for any
 --   $4  tenant, or '' for any
@@ -402,13 +432,13 @@ o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_
 --   $8  maximum number of rows to return
 --   $9  whether to return payloads
 --
--- Without the indexes of migration 5, each page of dead rows reads all of them, and a page of
--- published rows passes over the rows in other states.
---
 -- The unfinished rows of one ordering key have their own index.
 -- name: list
 {page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_listed)
          WHERE $1 <> '' AND NOT {of_key} AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
+        UNION ALL
+        (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_listed)
+         WHERE $1 = 'forwarded' AND o.state = 'canceled' AND {fits} ORDER BY o.seq LIMIT $8)
         UNION ALL
         (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_order)
          WHERE {of_key} AND o.lane = $5 AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
@@ -422,7 +452,7 @@ o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_
 -- part: page
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
-       o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at
+       o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at, o.erased_at IS NOT NULL
 FROM (SELECT seq FROM ({1}) AS found ORDER BY seq LIMIT $8) AS g
 {row outbox_messages}
 ORDER BY o.seq
@@ -436,7 +466,7 @@ ORDER BY o.seq
 {number};
 UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead') AS g
 {row outbox_messages}
-SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'pending', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL;
+SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'pending', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.unclassified = 0, o.finished_at = NULL;
 UPDATE outbox_messages AS o FORCE INDEX (PRIMARY)
 STRAIGHT_JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT('i', o.topic, 0x00, o.message_id)
 SET a.seq = o.seq WHERE {numbered o.};
@@ -460,5 +490,6 @@ SELECT MAX(version) FROM inbox_schema;
 -- name: probe
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at, o.due_at, o.state, o.attempt, o.rejections, o.lease_owner, o.lease_token, o.lease_until, o.last_error, o.finished_at, o.lane,
+       o.erased_at, o.unclassified, o.outage_error, o.outage_since, o.outage_seen_at,
        i.identity, i.seq, n.id
 FROM outbox_messages AS o, outbox_messages_ids AS i, outbox_messages_numbers AS n WHERE false;

@@ -1,5 +1,4 @@
--- Statements that erase the data of outbox messages, for MySQL and MariaDB. See outbox_cancel.sql
--- for the marks.
+-- Statements that erase the data of outbox messages, for MySQL and MariaDB.
 --
 -- Unless a comment says otherwise, the only argument is a JSON array of sequence numbers.
 
@@ -11,12 +10,6 @@ LOCATE(_utf8mb4 0x0A, o.last_error)
 -- error is the editor's name.
 -- part: original
 (o.state = 'forwarded' AND o.attempt = 0 AND o.topic LIKE '% (as it was %)' AND {newline} > 0)
-
--- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
--- See outbox_cancel.sql.
--- part: marked
-COALESCE(k.canceled_at >= o.finished_at, false),
-       COALESCE(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
 
 -- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
 --
@@ -36,32 +29,24 @@ SELECT seq, message_id FROM outbox_messages FORCE INDEX (PRIMARY) WHERE seq > $1
 -- name: lock
 SELECT o.seq FROM {seqs $2} {row outbox_messages} {lock o};
 
--- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
+-- Columns: sequence number, topic, message ID, tenant, state, original and erased.
 -- name: read
-SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, COALESCE({original}, false),
-       {marked}
-FROM {seqs $1} {row outbox_messages} LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq;
+SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, COALESCE({original}, false), o.erased_at IS NOT NULL
+FROM {seqs $1} {row outbox_messages};
 
--- Removes the data of rows. An error text becomes empty instead of NULL, because it proves that the
--- message was passed to a publisher.
+-- Removes the data of rows, and cancels those that are unfinished or dead. The last error becomes empty
+-- instead of NULL, because it proves that the message was passed to a publisher.
+--
+-- The cancellation is a separate step, because an assignment in a multi-table UPDATE may read a column
+-- that the same statement has already changed.
 -- name: erase
 UPDATE {seqs $1} {row outbox_messages}
 SET o.payload = '', o.metadata = '{}', o.content_type = NULL, o.source = NULL, o.ordering_key = NULL, o.lane = NULL,
-    o.last_error = CASE WHEN {original} THEN SUBSTR(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END;
-
--- Finishes those of the erased rows that are unfinished or dead, and ends their leases.
--- name: cancel
+    o.last_error = CASE WHEN {original} THEN SUBSTR(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END,
+    o.outage_error = NULL, o.outage_since = NULL, o.outage_seen_at = NULL, o.erased_at = {now};
 UPDATE {seqs $1} {row outbox_messages}
-SET o.state = 'forwarded', o.finished_at = {now}, {unleased}
-WHERE o.state <> 'forwarded';
-
--- Marks rows as erased.
---
--- Arguments: $1 JSON array of sequence numbers, $2 whether the rows are canceled.
--- name: mark
-INSERT INTO outbox_messages_marks (seq, canceled_at, erased_at)
-SELECT o.seq, IF($2, o.finished_at, NULL), {now} FROM {seqs $1} {row outbox_messages} WHERE true
-ON DUPLICATE KEY UPDATE canceled_at = IF($2, o.finished_at, NULL), erased_at = {now};
+SET o.state = 'canceled', o.finished_at = {now}, {unleased}
+WHERE o.state NOT IN ('forwarded', 'canceled');
 
 -- Returns the next topic that has recorded attempts, or no row.
 --

@@ -3,9 +3,6 @@
 -- Each count is added to a row for its minute and to a row for its hour, so that the console reads
 -- 24 rows for a day instead of 1,440. Periods start at multiples of their length since the epoch.
 
--- name: available
-SELECT {readable inbox_schema_activity};
-
 -- Adds counts. Rows are written in primary key order, so concurrent writers cannot deadlock.
 --
 -- Arguments: $1 a JSON array of {box, name, processed, failed, dead, age}, with at most one entry per

@@ -3,9 +3,6 @@
 -- Entries are written in the transaction that records a failure, so the statements that write them
 -- avoid waiting for locks. The box is 'inbox' or 'outbox', and the name is a consumer or topic.
 
--- name: available
-SELECT {readable inbox_schema_attempts};
-
 -- Fails instead of waiting if the table is locked, for example by VACUUM FULL.
 -- name: before_record
 LOCK TABLE inbox_schema_attempts IN ROW EXCLUSIVE MODE NOWAIT;

@@ -19,8 +19,8 @@ SELECT nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regcla
 FROM generate_series(1, $1::bigint);
 
 -- Reports whether outbox_messages has nothing that could make an insert depend on the transaction's
--- settings, and whether the role can use its sequence. The migrations create 20 columns and 4 check
--- constraints, and only constant defaults.
+-- settings, and whether the role can use its sequence. The migrations create 25 columns and one check
+-- constraint, and only constant defaults.
 -- name: unmodified
 SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 1
    AND (SELECT count(*) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) = 25
@@ -59,7 +59,7 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages',
 -- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
 -- transaction.
 --
--- A dialect can define append instead, which lacks $3. Each message then has the field payload, in
+-- MySQL has append instead, which lacks $3. Each message then has the field payload, in
 -- hexadecimal.
 -- name: append_binary
 WITH {bound}, numbered AS MATERIALIZED (
@@ -104,7 +104,7 @@ FROM (SELECT json_agg(json_build_array(seq, topic, message_id,
 --   $11  due time or NULL
 --   $12  payload
 --
--- A dialect can define append_one instead. Its $7 is the payload in hexadecimal, and its $8 to $12
+-- MySQL has append_one instead. Its $7 is the payload in hexadecimal, and its $8 to $12
 -- are $7 to $11 of this statement.
 -- name: append_one_binary
 WITH {bound}, staged AS (
@@ -127,7 +127,8 @@ FROM bound;
 -- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time and due time.
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
+-- erased.
 --
 -- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 --
@@ -136,7 +137,8 @@ FROM bound;
 -- name: find
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source,
-       (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint, (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint
+       (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint, (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
+       o.state = 'canceled', o.erased_at IS NOT NULL
 FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
 CROSS JOIN LATERAL (
     SELECT * FROM (
@@ -160,7 +162,8 @@ SELECT {use_indexes};
 -- reached the last key. If nothing was leased, the result is one row in which all other columns are
 -- NULL. The other columns are sequence number, topic, message ID, tenant, idempotency key, ordering
 -- key, payload, metadata, content type, source, occurrence time, due time, number of claims, number
--- of rejections, lease expiry, and the lowest sequence number among the scanned heads.
+-- of rejections, lease expiry, number of unclassified rejections, and the lowest sequence number among
+-- the scanned heads.
 --
 -- Arguments:
 --   $1   lease owner
@@ -197,8 +200,7 @@ SELECT {use_indexes};
 -- A row that committed late can be below the mark, so the scan may miss the head of a key. The lane
 -- still starts at the head; see the lease part.
 --
--- A dialect can define claim_bounded instead, which has neither $11 nor the last column. Dialects
--- written for earlier releases may define claim, which also lacks $10.
+-- MySQL and SQLite have claim_bounded instead, which has neither $11 nor the last column.
 -- name: claim_marked
 WITH RECURSIVE keys AS (
     SELECT first.*, 1 AS passed, 0 AS found_before
@@ -388,7 +390,7 @@ claimed AS (
               o.payload, o.metadata, o.content_type, o.source,
               (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint AS occurred,
               (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint AS due,
-              o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until
+              o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until, o.unclassified
 )
 
 -- The patterns of the topic filter in the argument {1}.
@@ -424,14 +426,11 @@ topics AS MATERIALIZED (SELECT topic FROM {topics_by num_nulls(ordering_key) FRO
 --   $3  maximum number of keys to return
 --   $4  the mark; see claim_marked
 --
--- A returned key can be blocked by a row below the mark, which claim_topics detects. The second
--- column is the lowest sequence number among the heads so far. The last key always has a result row,
--- with a NULL key if it cannot be claimed.
+-- It reads only the selected topics, unless they have $3 due rows with an ordering key. A returned key
+-- can be blocked, which claim_topics detects. The second column is the lowest sequence number among the
+-- unfinished rows that were examined. A result row with a NULL key carries only that column.
 --
--- A dialect can define claimable_keys instead, which has neither $4 nor the second column.
---
--- Reads only the selected topics, unless they have $3 due rows with an ordering key. It may then also
--- return blocked keys. The second column is the lowest sequence number of any unfinished row.
+-- MySQL and SQLite have claimable_keys instead, which has neither $4 nor the second column.
 -- name: claimable_keys_marked
 WITH {patterns $1}, {topics}, few AS MATERIALIZED (
     SELECT d.* FROM topics AS t CROSS JOIN LATERAL (
@@ -571,7 +570,8 @@ DELETE FROM outbox_messages AS o USING {few_leases {large}};
 
 -- part: complete
 UPDATE outbox_messages AS o
-SET state = 'forwarded', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
+SET state = 'forwarded', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    outage_error = NULL, outage_since = NULL, outage_seen_at = NULL
 
 -- Whether the table is so small that any plan is cheap. A partitioned table has the size 0.
 -- part: small
@@ -594,19 +594,26 @@ RETURNING o.seq
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, lease_token, delay, unused}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, unused, error}.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
--- publisher and its claim must not count, and absent otherwise.
+-- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
+-- failed without a rejection. It becomes the outage error of a row that has no rejections.
 -- name: release
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, unused int)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, unused int, error text)
 )
 UPDATE outbox_messages AS o
 SET state = 'pending', lease_token = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
-    due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
+    due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END,
+    outage_error = CASE WHEN {in_outage} THEN g.error ELSE o.outage_error END,
+    outage_since = CASE WHEN {in_outage} THEN coalesce(o.outage_since, now()) ELSE o.outage_since END,
+    outage_seen_at = CASE WHEN {in_outage} THEN now() ELSE o.outage_seen_at END
 FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
+
+-- part: in_outage
+g.error IS NOT NULL AND o.rejections = 0
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
 -- are affected, and their sequence numbers are returned.
@@ -632,19 +639,20 @@ RETURNING o.seq;
 --     sets "held" after a publisher panic.
 --   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
 --
--- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed}.
+-- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
+-- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
 -- name: reject
 WITH l AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS r(
-        seq bigint, lease_token text, delay bigint, error text, held boolean, allowed bigint)
+        seq bigint, lease_token text, delay bigint, error text, held boolean, allowed bigint, unclassified int)
 ), g AS MATERIALIZED (
-    SELECT m.seq, l.lease_token, l.delay, l.error, l.held, m.rejections + 1 >= l.allowed AS dies
+    SELECT m.seq, l.lease_token, l.delay, l.error, l.held, l.unclassified, m.rejections + 1 >= l.allowed AS dies
     FROM l JOIN outbox_messages AS m ON m.seq = l.seq
     WHERE m.seq = ANY (ARRAY(SELECT seq FROM l))
 )
 UPDATE outbox_messages AS o
-SET rejections = o.rejections + 1,
-    last_error = g.error,
+SET rejections = o.rejections + 1, unclassified = o.unclassified + coalesce(g.unclassified, 0),
+    last_error = g.error, outage_error = NULL, outage_since = NULL, outage_seen_at = NULL,
     state = CASE WHEN g.dies THEN 'dead' WHEN g.held THEN o.state ELSE 'pending' END,
     finished_at = CASE WHEN g.dies THEN now() END,
     lease_token = CASE WHEN g.held AND NOT g.dies THEN o.lease_token END,
@@ -655,6 +663,16 @@ SET rejections = o.rejections + 1,
 FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
+
+-- Returns up to $1 rows that have an outage error. With ORDER BY, the planner might read the whole
+-- primary key instead of the index outbox_messages_outage.
+--
+-- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
+-- time.
+-- name: outage_errors
+SELECT seq, topic, message_id, outage_error, (extract(epoch FROM outage_since) * 1000000)::bigint,
+       (extract(epoch FROM outage_seen_at) * 1000000)::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+FROM outbox_messages WHERE outage_error IS NOT NULL LIMIT $1::int;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
@@ -675,17 +693,17 @@ WITH free AS MATERIALIZED (
 SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = 'pending'),
        (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $1::int) AS l)
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'dead' ORDER BY finished_at, seq LIMIT $1::int) AS d),
+       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'dead' AND finished_at IS NOT NULL ORDER BY finished_at, seq LIMIT $1::int) AS d),
        (extract(epoch FROM now() - greatest(least((SELECT min(due_at) FROM free), ({1}), now()), '0001-01-01')) * 1000000)::bigint
 
 -- Returns one page of outbox rows in sequence order.
 --
 -- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
 -- metadata, content type, source, occurrence time, due time, state, number of claims, number of
--- rejections, lease owner, lease expiry, last error and finish time.
+-- rejections, lease owner, lease expiry, last error, finish time and erased.
 --
 -- Arguments:
---   $1  stored state, or '' for any
+--   $1  stored state, or '' for any; 'forwarded' includes the canceled rows
 --   $2  sequence number after which the page starts
 --   $3  topic, or '' for any
 --   $4  tenant, or '' for any
@@ -731,6 +749,9 @@ o.lease_token IS NULL AND o.state <> 'forwarded'
 -- part: fit
 fit AS NOT MATERIALIZED (SELECT * FROM outbox_messages AS o WHERE {fits})
 
+-- part: any_or_forwarded
+($1::text = '' OR state IN ('forwarded', 'canceled'))
+
 -- The rest of list. The table open has the dead rows, and the unfinished rows that are not read here.
 -- part: page
 few AS MATERIALIZED (
@@ -745,16 +766,16 @@ few AS MATERIALIZED (
      ORDER BY ordering_key, seq LIMIT $8::int)
     UNION ALL
     (SELECT seq FROM fit WHERE CASE WHEN $1::text IN ('', 'forwarded') THEN (SELECT count(*) FROM few) BETWEEN 1 AND 999 END
-       AND $1::text IN ('', state) AND seq = ANY (ARRAY(SELECT seq FROM few)))
+       AND {any_or_forwarded} AND seq = ANY (ARRAY(SELECT seq FROM few)))
     UNION ALL
     (SELECT seq FROM fit WHERE CASE WHEN $1::text IN ('', 'forwarded') THEN $3::text = '' OR (SELECT count(*) FROM few) = 1000 END
-       AND $1::text IN ('', state) AND seq > $2::bigint ORDER BY seq LIMIT $8::int)
+       AND {any_or_forwarded} AND seq > $2::bigint ORDER BY seq LIMIT $8::int)
 )
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $9::boolean THEN o.payload END, o.metadata, o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint, (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        o.state, o.attempt, o.rejections, o.lease_owner, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       o.last_error, (extract(epoch FROM o.finished_at) * 1000000)::bigint
+       o.last_error, (extract(epoch FROM o.finished_at) * 1000000)::bigint, o.erased_at IS NOT NULL
 FROM outbox_messages AS o WHERE o.seq = ANY (ARRAY(SELECT seq FROM found ORDER BY seq LIMIT $8::int))
 ORDER BY o.seq
 
@@ -778,7 +799,7 @@ WITH dead AS MATERIALIZED (
     FROM (SELECT part, place FROM dead ORDER BY seq) AS d
 )
 UPDATE outbox_messages AS o
-SET seq = n.number, state = 'pending', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL
+SET seq = n.number, state = 'pending', due_at = now(), attempt = 0, rejections = 0, unclassified = 0, finished_at = NULL
 FROM numbered AS n
 WHERE o.ctid = n.place AND o.tableoid = n.part
 RETURNING o.seq;
@@ -803,5 +824,6 @@ SELECT max(version) FROM inbox_schema;
 -- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
-       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at
+       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at,
+       erased_at, unclassified, outage_error, outage_since, outage_seen_at
 FROM outbox_messages WHERE false;

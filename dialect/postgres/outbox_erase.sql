@@ -1,5 +1,4 @@
--- Statements that erase the data of outbox messages, for PostgreSQL. See outbox_cancel.sql
--- for the marks.
+-- Statements that erase the data of outbox messages, for PostgreSQL.
 --
 -- Unless a comment says otherwise, the only argument is a JSON array of sequence numbers.
 
@@ -15,18 +14,6 @@ strpos(o.last_error, chr(10))
 -- Whether the row o is in {1}, a JSON array of sequence numbers.
 -- part: listed
 o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements({1}::text::json) AS r))
-
--- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
--- See outbox_cancel.sql.
--- part: marked
-coalesce(k.canceled_at >= o.finished_at, false),
-       coalesce(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
-
--- Reports whether the tables can be used. The marks must be in the same schema as the outbox.
--- name: available
-SELECT {readable outbox_messages_marks} AND {readable inbox_schema_attempts} AND
-(SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
- WHERE oid IN (to_regclass('outbox_messages'), to_regclass('outbox_messages_marks')));
 
 -- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
 --
@@ -48,34 +35,22 @@ WITH {bound}
 SELECT n, set_config('lock_timeout', (SELECT before FROM bound), true)
 FROM (SELECT count(*) AS n FROM (SELECT o.seq FROM bound, outbox_messages AS o WHERE {listed $2} ORDER BY o.seq FOR UPDATE OF o) AS locked) AS counted;
 
--- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
+-- Columns: sequence number, topic, message ID, tenant, state, original and erased.
 -- name: read
-SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false),
-       {marked}
-FROM outbox_messages AS o LEFT JOIN LATERAL (SELECT * FROM outbox_messages_marks WHERE seq = o.seq OFFSET 0) AS k ON true
-WHERE {listed $1};
+SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false), o.erased_at IS NOT NULL
+FROM outbox_messages AS o WHERE {listed $1};
 
--- Removes the data of rows. An error text becomes empty instead of NULL, because it proves that the
--- message was passed to a publisher.
+-- Removes the data of rows, and cancels those that are unfinished or dead. The last error becomes empty
+-- instead of NULL, because it proves that the message was passed to a publisher.
 -- name: erase
 UPDATE outbox_messages AS o
 SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL,
-    last_error = CASE WHEN {original} THEN substr(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END
+    last_error = CASE WHEN {original} THEN substr(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END,
+    outage_error = NULL, outage_since = NULL, outage_seen_at = NULL, erased_at = now(),
+    state = CASE o.state WHEN 'forwarded' THEN o.state ELSE 'canceled' END,
+    finished_at = CASE WHEN o.state IN ('forwarded', 'canceled') THEN o.finished_at ELSE now() END,
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE {listed $1};
-
--- Finishes those of the erased rows that are unfinished or dead, and ends their leases.
--- name: cancel
-UPDATE outbox_messages AS o
-SET state = 'forwarded', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL
-WHERE {listed $1} AND o.state <> 'forwarded';
-
--- Marks rows as erased.
---
--- Arguments: $1 JSON array of sequence numbers, $2 whether the rows are canceled.
--- name: mark
-INSERT INTO outbox_messages_marks (seq, canceled_at, erased_at)
-SELECT o.seq, CASE WHEN $2::boolean THEN o.finished_at END, clock_timestamp() FROM outbox_messages AS o WHERE {listed $1}
-ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = excluded.erased_at;
 
 -- Returns the next topic that has recorded attempts, or no row.
 --

@@ -2,9 +2,6 @@
 --
 -- In each statement, $1 is the schedule's name. Times are microseconds since the Unix epoch.
 
--- name: available
-SELECT {readable outbox_messages_schedules};
-
 -- Returns the current time, and the schedule's done_until or NULL.
 -- name: progress
 SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint,

@@ -3,9 +3,6 @@
 -- In each statement, $1 is the schedule's name without a service. Times are microseconds since the
 -- Unix epoch.
 
--- name: available
-SELECT {readable outbox_messages_recurring};
-
 -- Returns the schedule's definition in each service.
 -- name: definitions
 SELECT name, cron, zone_hash, topic_hash, payload_hash, (extract(epoch FROM since) * 1000000)::bigint

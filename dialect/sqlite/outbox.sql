@@ -38,12 +38,13 @@ RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 -- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time and due time.
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
+-- erased.
 --
 -- Arguments: ?1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 -- name: find
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
 FROM json_each(?1) AS g
 CROSS JOIN outbox_messages AS o ON {seq o} = coalesce(
     (SELECT m.seq FROM outbox_messages AS m WHERE m.topic = g.value ->> 'topic' AND m.message_id = g.value ->> 'id'),
@@ -56,8 +57,8 @@ CROSS JOIN outbox_messages AS o ON {seq o} = coalesce(
 -- row was available for leasing. If this claim reached its row or byte limit, the next claim
 -- continues after that key. If nothing was leased, there are no rows. The other columns are
 -- sequence number, topic, message ID, tenant, idempotency key, ordering key, payload, metadata,
--- content type, source, occurrence time, due time, number of claims, number of rejections and lease
--- expiry.
+-- content type, source, occurrence time, due time, number of claims, number of rejections, lease
+-- expiry and number of unclassified rejections.
 --
 -- Arguments:
 --   ?1   lease owner
@@ -161,7 +162,7 @@ SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, lease_token = ?2,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
-          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until
+          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until, unclassified
 
 -- The patterns of the topic filter in the argument {1}.
 -- part: patterns
@@ -246,7 +247,8 @@ SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER);
 -- name: complete_claims
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
-    lease_token = NULL, lease_owner = NULL, lease_until = NULL
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    outage_error = NULL, outage_since = NULL, outage_seen_at = NULL
 WHERE {claimed}
 RETURNING seq;
 
@@ -279,18 +281,25 @@ SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: ?1 JSON array of {seq, lease_token, delay, unused}.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, unused, error}.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
--- publisher and its claim must not count, and absent otherwise.
+-- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
+-- failed without a rejection. It becomes the outage error of a row that has no rejections.
 -- name: release
 UPDATE outbox_messages AS o
 SET state = 'pending', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
-                  ELSE o.due_at END
+                  ELSE o.due_at END,
+    outage_error = iif({in_outage}, g.value ->> 'error', o.outage_error),
+    outage_since = iif({in_outage}, coalesce(o.outage_since, {now}), o.outage_since),
+    outage_seen_at = iif({in_outage}, {now}, o.outage_seen_at)
 {from_leases}
 RETURNING seq;
+
+-- part: in_outage
+g.value ->> 'error' IS NOT NULL AND o.rejections = 0
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
 -- are affected, and their sequence numbers are returned.
@@ -312,11 +321,12 @@ RETURNING seq;
 --     sets "held" after a publisher panic.
 --   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
 --
--- Arguments: ?1 JSON array of {seq, lease_token, delay, error, held, allowed}.
+-- Arguments: ?1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
+-- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
 -- name: reject
 UPDATE outbox_messages AS o
-SET rejections = o.rejections + 1,
-    last_error = g.error,
+SET rejections = o.rejections + 1, unclassified = o.unclassified + coalesce(g.unclassified, 0),
+    last_error = g.error, outage_error = NULL, outage_since = NULL, outage_seen_at = NULL,
     state = CASE WHEN o.rejections + 1 >= g.allowed THEN 'dead' WHEN g.held THEN o.state ELSE 'pending' END,
     finished_at = CASE WHEN o.rejections + 1 >= g.allowed THEN CAST(unixepoch('subsec') * 1000000 AS INTEGER) END,
     lease_token = CASE WHEN g.held AND o.rejections + 1 < g.allowed THEN o.lease_token END,
@@ -326,9 +336,18 @@ SET rejections = o.rejections + 1,
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + g.delay)
                   ELSE o.due_at END
 FROM (SELECT value ->> 'seq' AS seq, value ->> 'lease_token' AS lease_token, value ->> 'delay' AS delay, value ->> 'error' AS error,
-             value ->> 'held' AS held, value ->> 'allowed' AS allowed FROM {elements ?1} LIMIT -1) AS g
+             value ->> 'held' AS held, value ->> 'allowed' AS allowed, value ->> 'unclassified' AS unclassified
+      FROM {elements ?1} LIMIT -1) AS g
 WHERE {seq o} = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING seq;
+
+-- Returns up to ?1 rows that have an outage error.
+--
+-- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
+-- time.
+-- name: outage_errors
+SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
+FROM outbox_messages INDEXED BY outbox_messages_outage WHERE outage_error IS NOT NULL LIMIT ?1;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
@@ -336,17 +355,17 @@ RETURNING seq;
 -- Arguments: ?1 row limit of each subquery, so large counts are lower bounds.
 -- name: stats
 SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'leased' LIMIT ?1},
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND state IN ('forwarded', 'dead') LIMIT ?1)),
+       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND finished_at IS NOT NULL LIMIT ?1)),
        CAST({now} - {oldest_outbox} AS INTEGER);
 
 -- Returns one page of outbox rows in sequence order.
 --
 -- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
 -- metadata, content type, source, occurrence time, due time, state, number of claims, number of
--- rejections, lease owner, lease expiry, last error and finish time.
+-- rejections, lease owner, lease expiry, last error, finish time and erased.
 --
 -- Arguments:
---   ?1  stored state, or '' for any
+--   ?1  stored state, or '' for any; 'forwarded' includes the canceled rows
 --   ?2  sequence number after which the page starts
 --   ?3  topic, or '' for any
 --   ?4  tenant, or '' for any
@@ -380,11 +399,11 @@ WITH fit AS NOT MATERIALIZED (
     UNION ALL
     SELECT seq FROM fit WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL AND +seq > ?2
     UNION ALL
-    SELECT seq FROM (SELECT seq FROM fit WHERE {seq fit} > ?2 AND ?1 IN ('', 'forwarded') AND (?1 = '' OR state = ?1) ORDER BY seq LIMIT ?8)
+    SELECT seq FROM (SELECT seq FROM fit WHERE {seq fit} > ?2 AND ?1 IN ('', 'forwarded') AND (?1 = '' OR state IN ('forwarded', 'canceled')) ORDER BY seq LIMIT ?8)
 )
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN ?9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
-       o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at
+       o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at, o.erased_at IS NOT NULL
 FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page CROSS JOIN outbox_messages AS o
 WHERE {seq o} = page.seq ORDER BY o.seq
 
@@ -396,7 +415,7 @@ WHERE {seq o} = page.seq ORDER BY o.seq
 -- name: requeue
 UPDATE outbox_messages AS o
 SET seq = d.number, state = 'pending', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
-    attempt = 0, rejections = 0, finished_at = NULL
+    attempt = 0, rejections = 0, unclassified = 0, finished_at = NULL
 FROM (SELECT m.seq AS old, (SELECT max(seq) FROM outbox_messages) + row_number() OVER (ORDER BY m.seq) AS number
       FROM outbox_messages AS m
       WHERE {seq m} IN (SELECT value FROM json_each(?1)) AND m.state = 'dead') AS d
@@ -418,5 +437,6 @@ SELECT max(version) FROM inbox_schema;
 -- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
-       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at
+       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at,
+       erased_at, unclassified, outage_error, outage_since, outage_seen_at
 FROM outbox_messages WHERE false;

@@ -1,8 +1,4 @@
--- Statements that cancel and reschedule outbox messages, and that read and purge their marks, for
--- SQLite.
---
--- A canceled row has the state 'forwarded', so that no release publishes it. Its row in
--- outbox_messages_marks distinguishes it from a published row.
+-- Statements that cancel, reschedule and republish outbox messages, for SQLite.
 
 -- Whether the row o was never passed to a publisher. Every claim increments attempt. A requeue
 -- resets attempt but keeps last_error, and an erasure empties last_error but never sets it to NULL.
@@ -15,34 +11,25 @@ o.seq = ?2 AND o.state = 'pending' AND {untried}
 
 -- Returns a message without locking it.
 --
--- Columns: sequence number, state, untried, ordering key, the metadata if it may contain a delay,
--- canceled and erased.
+-- Columns: sequence number, state, untried, ordering key, and the metadata if it may contain a delay.
 --
 -- Arguments: ?1 topic, ?2 message ID.
 -- name: find
 SELECT o.seq, o.state, {untried}, o.ordering_key,
-       CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END,
-       {marked}
-FROM outbox_messages AS o LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
+       CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END
+FROM outbox_messages AS o
 WHERE o.topic = ?1 AND {selective o.message_id = ?2};
 
--- Finishes a row that can still be canceled. The first column is its sequence number, and the second
--- is ignored. If the row was not changed, the first column is NULL or there is no result.
+-- Cancels a row that is still untried, and therefore has no outage error. The first column is its
+-- sequence number, and the second is ignored. If the row was not changed, the first column is NULL or
+-- there is no result.
 --
 -- Arguments: ?1 lock wait timeout (ignored), ?2 sequence number.
 -- name: cancel
 UPDATE outbox_messages AS o
-SET state = 'forwarded', finished_at = {now}
+SET state = 'canceled', finished_at = {now}
 WHERE {changeable} AND ?1 IS NOT NULL
 RETURNING seq, '';
-
--- Marks the row that cancel has finished, replacing the mark of any earlier row with its number.
---
--- Arguments: ?1 sequence number.
--- name: mark
-INSERT INTO outbox_messages_marks (seq, canceled_at)
-SELECT seq, finished_at FROM outbox_messages WHERE seq = ?1
-ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = NULL;
 
 -- Like cancel, but sets the row's due time.
 --
@@ -53,49 +40,12 @@ SET due_at = max(?3, {now}), metadata = coalesce(?4, metadata)
 WHERE {changeable} AND ?1 IS NOT NULL
 RETURNING seq, '';
 
--- Returns the marks of the given rows. Columns: sequence number, canceled and erased.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: marks
-SELECT o.seq, {marked}
-FROM outbox_messages AS o CROSS JOIN outbox_messages_marks AS k ON k.seq = o.seq
-WHERE {listed ?1};
-
--- Returns one page of marks in sequence order.
---
--- Columns: sequence number, and whether the row is gone.
---
--- Arguments: ?1 sequence number after which the page starts, ?2 page size.
--- name: sweep
-SELECT k.seq, {gone} FROM outbox_messages_marks AS k
-WHERE k.seq > ?1 ORDER BY k.seq LIMIT ?2;
-
--- Whether the row of the mark k was deleted. With NOT EXISTS, the server might scan the outbox.
--- part: gone
-((SELECT 1 FROM outbox_messages AS m WHERE m.seq = k.seq) IS NULL)
-
--- Deletes those of the given marks whose rows are gone.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: purge
-DELETE FROM outbox_messages_marks AS k WHERE k.seq IN (SELECT value FROM json_each(?1)) AND {gone};
-
--- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
---
--- A mark outlives its row until the next purge, and its number can be reused in the meantime: by a
--- requeue on SQLite, or after the table was truncated. A mark therefore counts only if it is not
--- older than the row's finish time. For the original of an edited message, whose finish time is in
--- the future, the due time is the time of the edit.
--- part: marked
-coalesce(k.canceled_at >= o.finished_at, false),
-       coalesce(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
-
--- Returns those of the given rows that were claimed and then finished. That excludes the
--- originals of edited messages. The caller must check the marks.
+-- Returns those of the given rows that are published and not erased. The original of an
+-- edited message has no attempts.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: lock_published
-SELECT o.seq FROM outbox_messages AS o WHERE {listed ?1} AND +o.state = 'forwarded' AND o.attempt > 0;
+SELECT o.seq FROM outbox_messages AS o WHERE {listed ?1} AND +o.state = 'forwarded' AND o.attempt > 0 AND o.erased_at IS NULL;
 
 -- Makes locked, published rows pending. To a claim, they look like rows that committed late.
 -- Setting last_error keeps the rows from counting as untried.
@@ -103,5 +53,6 @@ SELECT o.seq FROM outbox_messages AS o WHERE {listed ?1} AND +o.state = 'forward
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: unpublish
 UPDATE outbox_messages AS o
-SET state = 'pending', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL, last_error = coalesce(o.last_error, '')
+SET state = 'pending', due_at = {now}, attempt = 0, rejections = 0, unclassified = 0, finished_at = NULL,
+    last_error = coalesce(o.last_error, '')
 WHERE {listed ?1};

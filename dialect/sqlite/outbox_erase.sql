@@ -1,5 +1,4 @@
--- Statements that erase the data of outbox messages, for SQLite. See outbox_cancel.sql
--- for the marks.
+-- Statements that erase the data of outbox messages, for SQLite.
 --
 -- Unless a comment says otherwise, the only argument is a JSON array of sequence numbers.
 
@@ -11,12 +10,6 @@ instr(o.last_error, char(10))
 -- error is the editor's name.
 -- part: original
 (o.state = 'forwarded' AND o.attempt = 0 AND o.topic LIKE '% (as it was %)' AND {newline} > 0)
-
--- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
--- See outbox_cancel.sql.
--- part: marked
-coalesce(k.canceled_at >= o.finished_at, false),
-       coalesce(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
 
 -- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
 --
@@ -30,34 +23,22 @@ SELECT seq FROM outbox_messages AS o WHERE {seq o} > ?1 ORDER BY seq LIMIT 1 OFF
 -- name: of_tenant
 SELECT seq, message_id FROM outbox_messages AS o WHERE {seq o} > ?1 AND seq <= ?2 AND CAST(tenant_id AS TEXT) = ?3 ORDER BY seq;
 
--- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
+-- Columns: sequence number, topic, message ID, tenant, state, original and erased.
 -- name: read
-SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false),
-       {marked}
-FROM outbox_messages AS o LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
-WHERE {listed ?1};
+SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false), o.erased_at IS NOT NULL
+FROM outbox_messages AS o WHERE {listed ?1};
 
--- Removes the data of rows. An error text becomes empty instead of NULL, because it proves that the
--- message was passed to a publisher.
+-- Removes the data of rows, and cancels those that are unfinished or dead. The last error becomes empty
+-- instead of NULL, because it proves that the message was passed to a publisher.
 -- name: erase
 UPDATE outbox_messages AS o
 SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL,
-    last_error = CASE WHEN {original} THEN substr(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END
+    last_error = CASE WHEN {original} THEN substr(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END,
+    outage_error = NULL, outage_since = NULL, outage_seen_at = NULL, erased_at = {now},
+    state = CASE o.state WHEN 'forwarded' THEN o.state ELSE 'canceled' END,
+    finished_at = CASE WHEN o.state IN ('forwarded', 'canceled') THEN o.finished_at ELSE {now} END,
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE {listed ?1};
-
--- Finishes those of the erased rows that are unfinished or dead, and ends their leases.
--- name: cancel
-UPDATE outbox_messages AS o
-SET state = 'forwarded', finished_at = {now}, lease_token = NULL, lease_owner = NULL, lease_until = NULL
-WHERE {listed ?1} AND o.state <> 'forwarded';
-
--- Marks rows as erased.
---
--- Arguments: ?1 JSON array of sequence numbers, ?2 whether the rows are canceled.
--- name: mark
-INSERT INTO outbox_messages_marks (seq, canceled_at, erased_at)
-SELECT o.seq, CASE WHEN ?2 THEN o.finished_at END, {now} FROM outbox_messages AS o WHERE {listed ?1}
-ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = excluded.erased_at;
 
 -- Returns the next topic that has recorded attempts, or no row.
 --

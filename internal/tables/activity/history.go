@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
@@ -18,8 +19,8 @@ import (
 )
 
 // This file keeps the errors of each message's last attempts, so that operators can see more than the latest one.
-// The entries are written in the transaction that stores the failure. They are only informative, so a failure to
-// write one must not fail or delay that transaction. A "box" is the inbox or the outbox.
+// The entries are written in the transaction that stores the failure. They are only informative, so a locked table
+// must not fail or delay that transaction. A "box" is the inbox or the outbox.
 
 const (
 	maxErrorsPerMessage = 10
@@ -28,41 +29,33 @@ const (
 	// defaultErrorRetention applies to errors if dead messages are kept indefinitely. Otherwise they
 	// are purged after Retention.Dead.
 	defaultErrorRetention = 30 * 24 * time.Hour
-	// recordBackoff is how long no errors are recorded after a failed write, so that a missing or
+	// recordBackoff is how long no errors are recorded after a failed write, so that a
 	// locked table does not slow down every failure.
 	recordBackoff = 2 * time.Second
 )
 
 // History stores the errors of failed attempts in one box, and purges that box's errors and counts.
 type History struct {
-	box              storage.Box
-	attempts, counts *optional.Feature         // the tables of errors and of message counts
-	purgeSQL         *sqlrun.Runner            // runs deleteAttempts and deleteCounts
-	pace             *purge.Pacer              // spaces the chunks of a purge, where the database needs that
-	failedAt         atomic.Pointer[time.Time] // when a write last failed; see recordBackoff
+	box      storage.Box
+	db       *sqlrun.Runner
+	purgeSQL *sqlrun.Runner
+	pace     *purge.Pacer              // spaces the chunks of a purge, where the database needs that
+	failedAt atomic.Pointer[time.Time] // when a write last failed; see recordBackoff
 
 	// beforeRecord is the statement that precedes a write, or [sqlrun.NoStatement]. On PostgreSQL, it fails
 	// immediately if the table is locked, so that the caller's transaction does not wait.
 	beforeRecord string
-	// These statements of purge.sql each delete one chunk of expired errors or counts. They are [sqlrun.NoStatement] if the
-	// dialect lacks them.
-	deleteAttempts, deleteCounts string
 }
 
 // NewHistory returns the history of box. It does not query the database.
 func NewHistory(work *uow.UnitOfWork, box storage.Box) *History {
-	attempts := optional.New(work, "attempts.sql")
-	purgeSQL := sqlrun.New(work, purge.File)
-
+	db := sqlrun.New(work, "attempts.sql")
 	return &History{
-		box:            box,
-		attempts:       attempts,
-		counts:         optional.New(work, countsFile),
-		purgeSQL:       purgeSQL,
-		pace:           purge.NewPacer(work),
-		beforeRecord:   attempts.FirstAvailable("before_record"),
-		deleteAttempts: purgeSQL.FirstAvailable("delete_attempts"),
-		deleteCounts:   purgeSQL.FirstAvailable("delete_counts"),
+		box:          box,
+		db:           db,
+		purgeSQL:     sqlrun.New(work, purge.File),
+		pace:         purge.NewPacer(work),
+		beforeRecord: db.FirstAvailable("before_record"),
 	}
 }
 
@@ -72,19 +65,19 @@ type Failure struct {
 	Number                             int // the attempt's number
 }
 
-// RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil, it runs first,
+// Record adds f in the transaction of ctx, and reports whether it did. If wanted is not nil, it runs first,
 // in the same savepoint, and f is added only if it returns true.
 //
-// RecordFailure returns an error only if the database has rolled back the caller's whole transaction.
-func (h *History) RecordFailure(
+// Record returns only the errors that [History.tryInSavepoint] does not hide.
+func (h *History) Record(
 	ctx context.Context,
 	f Failure,
-	wanted func(context.Context, optional.Tx) (bool, error),
+	wanted func(context.Context, *sqlrun.Runner) (bool, error),
 ) (added bool, err error) {
 	isWanted := true
-	succeeded, err := h.tryInSavepoint(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+	succeeded, err := h.tryInSavepoint(ctx, func(ctx context.Context) (err error) {
 		if wanted != nil {
-			isWanted, err = wanted(ctx, tx)
+			isWanted, err = wanted(ctx, h.db)
 			if err != nil {
 				return err
 			}
@@ -93,35 +86,38 @@ func (h *History) RecordFailure(
 			}
 		}
 
-		return h.insertAndTrim(ctx, tx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
+		return h.insertAndTrim(ctx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
 	})
 
 	return succeeded && isWanted, err
 }
 
 // RecordRejections adds an entry for each of the outbox rows seqs. The statement copies the error from the row, so
-// the transaction of ctx must already have stored the rejections. RecordRejections returns an error only if the
-// database has rolled back that whole transaction.
+// the transaction of ctx must already have stored the rejections. It returns the same errors as [History.Record].
 func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
-	_, err := h.tryInSavepoint(ctx, func(ctx context.Context, tx optional.Tx) error {
-		return h.insertAndTrim(ctx, tx, "record_rejections", sqlrun.JSON(seqs))
+	_, err := h.tryInSavepoint(ctx, func(ctx context.Context) error {
+		return h.insertAndTrim(ctx, "record_rejections", sqlrun.JSON(seqs))
 	})
 	return err
 }
 
-// tryInSavepoint calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
-// database has rolled back the whole transaction, as MySQL does after a deadlock.
+// tryInSavepoint calls fn in a savepoint and reports whether it succeeded. It hides the error, unless a table or
+// privilege is missing, or the database has rolled back the whole transaction, as MySQL does after a deadlock.
 //
-// A failure also starts the recordBackoff, during which tryInSavepoint returns false without calling fn.
-func (h *History) tryInSavepoint(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
+// Except for a missing table or privilege, a failure also starts the recordBackoff, during which tryInSavepoint
+// returns false without calling fn.
+func (h *History) tryInSavepoint(ctx context.Context, fn func(context.Context) error) (bool, error) {
 	failedAt := h.failedAt.Load()
 	if failedAt != nil && time.Since(*failedAt) < recordBackoff {
 		return false, nil
 	}
 
-	err := h.attempts.Do(ctx, fn)
+	err := h.db.Do(ctx, fn)
 	if err == nil {
 		return true, nil
+	}
+	if h.db.Work().Class(err) == dialect.Missing || dberror.IsPermissionDenied(err) {
+		return false, err
 	}
 
 	// A serialization failure on PostgreSQL affects only this transaction, so it needs no backoff.
@@ -142,8 +138,8 @@ func (h *History) tryInSavepoint(ctx context.Context, fn func(context.Context, o
 
 // insertAndTrim runs a statement that adds entries, and then deletes all but the newest maxErrorsPerMessage entries of
 // the affected messages. The statement takes args, followed by maxErrorsPerMessage.
-func (h *History) insertAndTrim(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
-	if _, err := tx.Exec(ctx, h.beforeRecord); err != nil {
+func (h *History) insertAndTrim(ctx context.Context, statement string, args ...any) error {
+	if _, err := h.db.Exec(ctx, h.beforeRecord); err != nil {
 		return err
 	}
 
@@ -158,7 +154,7 @@ func (h *History) insertAndTrim(ctx context.Context, tx optional.Tx, statement s
 	}
 
 	// The statement returns the messages that may now have more than maxErrorsPerMessage entries.
-	toTrim, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxErrorsPerMessage), scanMessage)
+	toTrim, err := sqlrun.All(ctx, h.db, statement, append(args, maxErrorsPerMessage), scanMessage)
 	if err != nil {
 		return err
 	}
@@ -166,7 +162,7 @@ func (h *History) insertAndTrim(ctx context.Context, tx optional.Tx, statement s
 		return nil
 	}
 
-	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(toTrim), maxErrorsPerMessage)
+	_, err = h.db.Exec(ctx, "trim", string(h.box), sqlrun.JSON(toTrim), maxErrorsPerMessage)
 	return err
 }
 
@@ -191,7 +187,7 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 	}
 
 	args := []any{string(h.box), name, messageID, maxErrorsPerMessage}
-	return optional.Query(ctx, h.attempts, "read", args, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
+	return sqlrun.Query(ctx, h.db, "read", args, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
 		var at storage.Time
 		err = scan(&a.Number, &at, &a.Error)
 		a.At = at.UTC()
@@ -200,7 +196,7 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 }
 
 // Purge deletes all expired counts and errors, in transactions of at most chunk rows. Errors are retained for
-// errorRetention, or for defaultErrorRetention if that is not positive. A missing table is not an error.
+// errorRetention, or for defaultErrorRetention if that is not positive.
 func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk int) error {
 	if errorRetention <= 0 {
 		errorRetention = defaultErrorRetention
@@ -208,44 +204,26 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 
 	// Each chunk must commit separately, so leave any transaction that ctx carries.
 	ctx = uow.Detach(ctx)
-	errs := []error{
-		h.purgeTable(ctx, h.attempts, errorRetention, chunk, h.deleteAttempts),
-		h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
-	}
 
-	// The counts have rows that cover a minute, and rows that cover an hour. h.deleteCounts deletes only the rows that
-	// cover as many minutes as its last argument. That is 1 for the chart of an hour (Hour.Minutes, above), and 60 for
-	// the chart of a day (Day.Minutes). The fallback for dialects without purge.sql takes no such argument, so it runs
-	// only once.
-	if h.deleteCounts != sqlrun.NoStatement {
-		errs = append(errs, h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
-	}
-
-	return errors.Join(errs...)
+	// The counts have rows that cover a minute, for the chart of an hour, and rows that cover an hour, for the chart of a
+	// day. delete_counts deletes only the rows that cover as many minutes as its last argument.
+	return errors.Join(
+		h.purgeTable(ctx, errorRetention, chunk, "delete_attempts"),
+		h.purgeTable(ctx, countsRetention, chunk, "delete_counts", Hour.Minutes),
+		h.purgeTable(ctx, countsRetention, chunk, "delete_counts", Day.Minutes),
+	)
 }
 
-// purgeTable deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. Each chunk
-// is a separate transaction at Read Committed. purgeTable runs statement, from purge.sql, with the box and args. If
-// statement is [sqlrun.NoStatement], it runs the feature's statement "purge" instead.
-func (h *History) purgeTable(
-	ctx context.Context,
-	feature *optional.Feature,
-	age time.Duration,
-	limit int,
-	statement string,
-	args ...any,
-) (err error) {
+// purgeTable deletes the rows that are older than age, until a chunk has fewer than limit rows. Each chunk is a
+// separate transaction at Read Committed. purgeTable runs statement, from purge.sql, with the box and args.
+func (h *History) purgeTable(ctx context.Context, age time.Duration, limit int, statement string, args ...any) (err error) {
 	c := &purge.Chunk{Retention: age, Limit: limit}
 
 	// deleteChunk leaves its error in err, because h.pace.Do returns only whether another chunk follows.
 	deleteChunk := func() (more bool) {
 		var deleted int64
-		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			if statement != sqlrun.NoStatement {
-				deleted, err = c.Delete(ctx, h.purgeSQL, statement, append([]any{string(h.box)}, args...)...)
-			} else {
-				deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), limit)
-			}
+		err = h.purgeSQL.Do(ctx, func(ctx context.Context) (err error) {
+			deleted, err = c.Delete(ctx, h.purgeSQL, statement, append([]any{string(h.box)}, args...)...)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
@@ -260,5 +238,15 @@ func (h *History) purgeTable(
 		c.From = c.Next
 	}
 
-	return optional.IgnoreUnsupported(err)
+	return err
+}
+
+// RecordFailure is [History.Record] for a caller that still uses package optional.
+func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(context.Context, optional.Tx) (bool, error)) (bool, error) {
+	if wanted == nil {
+		return h.Record(ctx, f, nil)
+	}
+	return h.Record(ctx, f, func(ctx context.Context, db *sqlrun.Runner) (bool, error) {
+		return wanted(ctx, optional.Tx{Runner: db})
+	})
 }

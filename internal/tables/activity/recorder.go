@@ -2,7 +2,6 @@ package activity
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,7 +69,7 @@ type countsSnapshot struct {
 //
 // stop writes the remaining counts. It returns within about a second, even if the database hangs.
 func StartRecording(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
-	if sqlrun.New(work, countsFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
+	if sqlrun.New(work, countsFile).Empty() { // an invalid or in-memory unit of work
 		return func() {}
 	}
 
@@ -165,8 +164,7 @@ func (r *recorder) runScheduledWrite() {
 }
 
 // flush moves the counts from the tallies to r.unsaved, and writes them if there are any. After an error, they stay
-// there for the next flush. If the optional table is unavailable (errors.ErrUnsupported), flush drops them and returns
-// nil, because they would otherwise appear as a spike after the migration.
+// there for the next flush.
 func (r *recorder) flush(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
@@ -193,7 +191,7 @@ func (r *recorder) flush(timeout time.Duration) error {
 		return nil
 	}
 
-	if err := r.table.add(ctx, r.unsaved); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err := r.table.add(ctx, r.unsaved); err != nil {
 		return err
 	}
 

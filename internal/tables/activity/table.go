@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -18,11 +17,11 @@ import (
 const countsFile = "activity.sql"
 
 // CountsTable stores the counts of all processes.
-type CountsTable struct{ feature *optional.Feature }
+type CountsTable struct{ db *sqlrun.Runner }
 
 // NewCountsTable returns the table in the database of work. It does not query the database.
 func NewCountsTable(work *uow.UnitOfWork) *CountsTable {
-	return &CountsTable{feature: optional.New(work, countsFile)}
+	return &CountsTable{db: sqlrun.New(work, countsFile)}
 }
 
 // add adds the counts of each name to the rows of the minute and the hour in which they were taken.
@@ -52,7 +51,10 @@ func (t *CountsTable) add(ctx context.Context, snapshots map[string]countsSnapsh
 
 	// All replicas update the same rows. Under Read Committed they wait for each other, whereas a stricter isolation
 	// level would abort all but one of them.
-	return t.feature.Exec(ctx, "add", []any{sqlrun.JSON(entries)}, uow.At(sql.LevelReadCommitted))
+	return t.db.Do(ctx, func(ctx context.Context) error {
+		_, err := t.db.Exec(ctx, "add", sqlrun.JSON(entries))
+		return err
+	}, uow.At(sql.LevelReadCommitted))
 }
 
 // Range is a number of consecutive periods, the last of which is still in progress.
@@ -91,7 +93,7 @@ func (t *CountsTable) Read(ctx context.Context, box storage.Box, r Range) (map[s
 		return x, err
 	}
 
-	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, scanRow)
+	rows, err := sqlrun.Query(ctx, t.db, "read", []any{string(box), r.Minutes, r.Periods}, scanRow)
 	if err != nil {
 		return nil, err
 	}

@@ -3,19 +3,13 @@ package recurring
 import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 
 var (
-	logUnavailable = logline.Error{
-		Event:   "recurring_unavailable",
-		Message: "Recurring message cannot be scheduled",
-		Detail:  "The table outbox_messages_schedules cannot be used, so no tick is sent. The schedule starts as soon as the table is available.",
-		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
-	}
 	logFailed = logline.Error{
 		Event:   "recurring_failed",
 		Message: "Recurring message could not be appended",
 		Detail:  "Checking the schedule or appending a tick failed, and is retried with backoff.",
 		Remedy:  "Check the database.",
 	}
-	// Follows recurring_unavailable or recurring_failed.
+	// Follows recurring_failed.
 	logRecovered = logline.Info{
 		Event:   "recurring_recovered",
 		Message: "Recurring message is scheduled again",
@@ -37,12 +31,6 @@ var (
 		Event:   "recurring_expression_changed",
 		Message: "Recurring message has a new expression",
 		Detail:  "It applies from the time in since, and does not catch up.",
-	}
-	logNoDefinitions = logline.Advisory{
-		Event:   "recurring_definitions_unavailable",
-		Message: "WARNING: changes to schedules cannot be detected",
-		Detail:  "The table outbox_messages_recurring of migration 4 cannot be used. Ticks are sent, but a changed expression or Config.Service can send past ticks.",
-		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
 	}
 	logAhead = logline.Info{
 		Event:   "recurring_ahead_of_clock",

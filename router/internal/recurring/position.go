@@ -53,10 +53,9 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 		s.configured = s.newDefinition()
 	}
 
-	// Without the table of definitions, the schedule still runs, but cannot detect changes.
-	stored, definitionsErr := s.Store.definitions(ctx, s.Name)
-	if definitionsErr != nil && !errors.Is(definitionsErr, errors.ErrUnsupported) {
-		return p, definitionsErr
+	stored, err := s.Store.definitions(ctx, s.Name)
+	if err != nil {
+		return p, err
 	}
 
 	p.progressNames = []string{s.configured.progressName}
@@ -72,16 +71,8 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 
 	// Store the definition before initProgress stores the progress, so that no replica finds a new progress without its
 	// definition.
-	if definitionsErr == nil {
-		definitionsErr = s.saveDefinition(ctx, stored, p)
-	}
-	if definitionsErr != nil {
-		if !errors.Is(definitionsErr, errors.ErrUnsupported) {
-			return p, definitionsErr
-		}
-		if !s.changeChecked {
-			logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": definitionsErr.Error()})
-		}
+	if err := s.saveDefinition(ctx, stored, p); err != nil {
+		return p, err
 	}
 	s.changeChecked = true
 

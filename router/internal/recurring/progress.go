@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -25,8 +24,7 @@ type Store interface {
 	// fn in the same transaction. It does nothing and returns false if any progress is already at or after first. Of
 	// several replicas that find the same ticks due, only one therefore calls fn, which appends them to the outbox.
 	advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error)
-	// definitions returns how each service defines a schedule. It returns [errors.ErrUnsupported] if
-	// the store cannot hold definitions.
+	// definitions returns how each service defines a schedule.
 	definitions(ctx context.Context, schedule string) ([]definition, error)
 	// saveDefinition stores or replaces a definition.
 	saveDefinition(ctx context.Context, schedule string, d definition) error
@@ -34,20 +32,16 @@ type Store interface {
 
 // InTables returns the store in the tables outbox_messages_schedules and outbox_messages_recurring.
 func InTables(work *uow.UnitOfWork) Store {
-	return tableStore{
-		schedules: optional.New(work, "recurring.sql"),
-		recurring: optional.New(work, "recurring_definitions.sql"),
-	}
+	return tableStore{db: sqlrun.New(work, "recurring.sql", "recurring_definitions.sql")}
 }
 
-// tableStore is the [Store] in a SQL database. The table of definitions belongs to a later migration than the table
-// of progress, so each is a separate optional feature.
-type tableStore struct{ schedules, recurring *optional.Feature }
+// tableStore is the [Store] in a SQL database.
+type tableStore struct{ db *sqlrun.Runner }
 
 // progress reads one row with the database's time and done_until. The latter is NULL, which becomes the zero time,
 // if the schedule has no row.
 func (t tableStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	_, err = optional.QuerySmallTable(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
+	_, err = sqlrun.QuerySmallTable(ctx, t.db, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
 		err := scan(&clock, &until)
 		now = clock.UTC()
@@ -60,8 +54,8 @@ func (t tableStore) progress(ctx context.Context, name string) (now, done time.T
 // initProgress inserts the progress row, unless it exists. The statement returns a row if it has inserted one, so it
 // runs as a query.
 func (t tableStore) initProgress(ctx context.Context, name string, done time.Time) error {
-	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string)) // the result is unused
+	return t.db.Do(ctx, func(ctx context.Context) error {
+		_, err := t.db.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string)) // the result is unused
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -74,10 +68,10 @@ var errOvertaken = errors.New("another replica has advanced the schedule")
 func (t tableStore) advance(
 	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
 ) (bool, error) {
-	err := t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	err := t.db.Do(ctx, func(ctx context.Context) error {
 		// All replicas lock the rows in the same order, which prevents deadlocks.
 		for _, name := range slices.Sorted(slices.Values(names)) {
-			changed, err := tx.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro())
+			changed, err := t.db.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro())
 			if err != nil {
 				return err
 			}
@@ -100,7 +94,7 @@ func (t tableStore) advance(
 
 // definitions returns one row for each service that has run the schedule.
 func (t tableStore) definitions(ctx context.Context, schedule string) ([]definition, error) {
-	return optional.QuerySmallTable(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
+	return sqlrun.QuerySmallTable(ctx, t.db, "definitions", []any{schedule}, scanDefinition)
 }
 
 // scanDefinition reads a row of the statement definitions, in dialect/*/recurring_definitions.sql.
@@ -118,6 +112,8 @@ func (t tableStore) saveDefinition(ctx context.Context, schedule string, d defin
 		since = d.changedAt.UnixMicro()
 	}
 
-	args := []any{schedule, d.progressName, d.cron, d.zoneDigest, d.topicDigest, d.payloadDigest, since}
-	return t.recurring.Exec(ctx, "define", args, uow.At(sql.LevelReadCommitted))
+	return t.db.Do(ctx, func(ctx context.Context) error {
+		_, err := t.db.Exec(ctx, "define", schedule, d.progressName, d.cron, d.zoneDigest, d.topicDigest, d.payloadDigest, since)
+		return err
+	}, uow.At(sql.LevelReadCommitted))
 }

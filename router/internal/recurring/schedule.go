@@ -93,24 +93,15 @@ func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message
 // Run sends the schedule's ticks until ctx is canceled. It retries after errors.
 func (s *Schedule) Run(ctx context.Context) {
 	var (
-		failing     bool // the last call of sendDueTicks failed
-		unsupported bool // at the last failure, the table could not be used
-		ahead       bool // at the last success, the progress was ahead of the database's clock
+		failing bool // the last call of sendDueTicks failed
+		ahead   bool // at the last success, the progress was ahead of the database's clock
 	)
 	delays := timeutil.Backoff(minBackoff, maxBackoff)
 
 	for ctx.Err() == nil {
 		now, done, err := s.sendDueTicks(ctx)
 		if err != nil {
-			wasUnsupported := unsupported && failing
-			unsupported = errors.Is(err, errors.ErrUnsupported)
-
-			// An unusable table is logged only once.
-			switch {
-			case ctx.Err() != nil: // a shutdown is not a failure
-			case unsupported && !wasUnsupported:
-				logUnavailable.Log(s.Logger, err, nil)
-			case !unsupported:
+			if ctx.Err() == nil { // a shutdown is not a failure
 				logFailed.LogRepeating(s.Logger, err, nil)
 			}
 
