@@ -192,7 +192,7 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"expiries.back_off"},
+			statements:  []string{"failures.back_off"},
 			args:        args{"leases": leases("c")},
 			wantChanges: "~stored:running",
 		},
@@ -474,15 +474,15 @@ func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
 		{statement: "stored.release", row: accepted, want: result{state: "accepted"}},
 		{statement: "stored.reject", row: accepted, want: result{state: "accepted", failures: 1}},
 		{
-			statement: "expiries.back_off", row: accepted, delay: 1,
+			statement: "failures.back_off", row: accepted, delay: 1,
 			want: result{state: "accepted", failures: 1, delayed: true},
 		},
 		{
-			statement: "expiries.back_off", row: waitingRetry, delay: 1,
+			statement: "failures.back_off", row: waitingRetry, delay: 1,
 			want: result{state: "accepted", failures: 0, delayed: true}, // it has only waited
 		},
 		{
-			statement: "expiries.back_off", row: failedRetry, delay: 1,
+			statement: "failures.back_off", row: failedRetry, delay: 1,
 			want: result{state: "accepted", failures: 2, delayed: true},
 		},
 	}

@@ -71,7 +71,7 @@ var signatures = map[string]signature{
 	"retry.topic_head":       {params: "queue orderingKey topic topicKey", columns: 2},
 	"retry.unpostpone":       {params: "queue id"},
 
-	"expiries.back_off": {params: "leases"},
+	"failures.back_off": {params: "leases"},
 	"stored.reject":     {params: "leases", columns: 1},
 	"stored.release":    {params: "leases", columns: 1},
 	"stored.renew":      {params: "leases duration", columns: 1},
