@@ -305,17 +305,9 @@ var inboxOperations = []operation{
 		equal(true, must(f.in.Resume(ctx, idle.consumer)))
 	}},
 	{"inbox: pause with an end", func(ctx context.Context, f *fixture) {
-		if f.reverted { // the database lacks migration 10
-			return
-		}
-
 		equal(true, must(f.in.Pause(ctx, inbox.Pause{Name: idle.consumer, Until: time.Now().Add(time.Hour)})))
 		equal(1, len(must(f.in.Pauses(ctx))))
 		equal(true, must(f.in.Resume(ctx, idle.consumer)))
-	}},
-	{"inbox: pause without migration 10", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "pause.sql pause", "inbox", idle.consumer, "operator", "reason")
-		f.statement(ctx, "pause.sql resume", "inbox", idle.consumer)
 	}},
 }
 

@@ -9,18 +9,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 var otherOperations = []operation{
 	{"startup checks", func(ctx context.Context, f *fixture) {
 		check(f.in.Check(ctx))
 		check(f.out.Check(ctx))
-		for _, table := range optional.Tables(true, true, true) {
-			check(table.Check(ctx, f.work))
-		}
 	}},
 	{"inbox: check for keys with tenants", func(ctx context.Context, f *fixture) {
 		hasTenantKeys := storeapi.InboxOf(f.in).HasTenantKeys
@@ -42,10 +37,8 @@ var otherOperations = []operation{
 			f.statement(ctx, "console.sql "+box+"_last")
 			f.statement(ctx, "console.sql "+box+"_row", seq, true)
 			f.statement(ctx, "console.sql "+box+"_previews", list, 100, 1000, true)
-			f.statement(ctx, "console_marks.sql "+box+"_marks", list)
 		}
 
-		f.statement(ctx, "console_marks.sql handled_marks", fmt.Sprintf(`[{"consumer": %q, "id": %q}]`, subject.consumer, f.id()))
 		f.statement(ctx, "console.sql outbox_next_topic", idle.topic)
 	}},
 	{"activity", func(ctx context.Context, f *fixture) {
@@ -56,15 +49,13 @@ var otherOperations = []operation{
 	{"heartbeat", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
 		id := f.id()
 		check(activity.NewHeartbeatTable(f.work).Write(ctx, activity.Heartbeat{ID: id, Consumers: []string{subject.consumer}}, true))
+		must(activity.NewHeartbeatTable(f.work).Read(ctx))
 		f.statement(ctx, "heartbeat.sql lock_expired", id, 0)
 		f.statement(ctx, "heartbeat.sql delete", id)
 	}},
 	{"expired leases", func(ctx context.Context, f *fixture) {
-		for _, name := range []string{"add", "read", "purge"} {
-			f.statement(ctx, "expiries.sql "+name, "[-1, -2]")
-		}
-		f.statement(ctx, "failures.sql failing_errors", "", "", "", 0, outboxstore.FailuresRead) // runs without migration 8
-		f.statement(ctx, "expiries.sql back_off", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
+		f.statement(ctx, "failures.sql expired_leases", "[-1, -2]")
+		f.statement(ctx, "failures.sql back_off", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name := f.id()
@@ -84,11 +75,7 @@ var otherOperations = []operation{
 		f.statement(ctx, "attempts.sql trim", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
 		f.statement(ctx, "inbox_erase.sql delete_tenant_attempts", subject.consumer, id, "")
 		f.statement(ctx, "inbox_erase.sql payload", 1)
-
-		for _, statement := range []string{"inbox_cancel.sql strip", "inbox_cancel.sql purge_stripped", "inbox_cancel.sql purge", "outbox_cancel.sql purge"} {
-			f.statement(ctx, statement, "[-1, -2]")
-		}
-
+		f.statement(ctx, "purge.sql strip", "[-1, -2]")
 		f.statement(ctx, "inbox_cancel.sql unclaim", 1, rowformat.ClaimedSuffix)
 		for _, file := range []string{"outbox.sql", "stored.sql"} {
 			f.statement(ctx, file+" reserve", page)

@@ -45,11 +45,6 @@ var outboxOperations = []operation{
 		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))
 		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID})).Messages)
 	}},
-	{"outbox: count unclassified errors", func(ctx context.Context, f *fixture) {
-		for _, name := range []string{"add", "read", "reset", "purge"} {
-			f.statement(ctx, "outbox_unclassified.sql "+name, "[-1, -2]")
-		}
-	}},
 	{"outbox: republish", func(ctx context.Context, f *fixture) {
 		seq := must(f.out.AppendOwn(ctx, f.envelope()))[0].Seq
 		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))

@@ -43,7 +43,7 @@ var readOperations = []operation{
 		f.statement(ctx, "state.sql inbox_unfinished", "accepted")
 		f.statement(ctx, "state.sql inbox_unfinished", "leased")
 		f.statement(ctx, "state.sql inbox_originals")
-		f.statement(ctx, "console_marks.sql inbox_canceled")
+		f.statement(ctx, "state.sql inbox_canceled")
 	}},
 	{"find blocked messages", func(ctx context.Context, f *fixture) {
 		prefix := idPrefix(kind{name: "blocked"}, subject)

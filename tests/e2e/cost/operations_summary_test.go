@@ -18,26 +18,8 @@ var summaryChecks = []operation{
 	}},
 }
 
-// summaryOperations need migrations 8 and 9.
 var summaryOperations = []operation{
-	{"summary: report", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
-		if f.reverted {
-			return
-		}
-
-		routers := activity.NewHeartbeatTable(f.work)
-		id := f.id()
-		check(routers.Write(ctx, activity.Heartbeat{ID: id, Report: &activity.Report{Forwards: true}}, false))
-		equal(true, must(routers.ReadWithReports(ctx))[0].Forwards())
-		f.statement(ctx, "heartbeat.sql delete", id)
-		f.statement(ctx, "reports.sql lock_orphans", 1)
-		f.statement(ctx, "reports.sql delete", id)
-	}},
 	{"summary: overruns", func(ctx context.Context, f *fixture) { // the subscribers limit the size of this table
-		if f.reverted {
-			return
-		}
-
 		table := activity.NewOverruns(f.work)
 		id := f.id()
 		check(table.Write(ctx, id, activity.Overrun{Consumer: "billing", Seq: 1, Running: time.Hour}, true))
@@ -48,16 +30,13 @@ var summaryOperations = []operation{
 		f.statement(ctx, "overruns.sql delete", id)
 	}},
 	{"summary: publish errors", func(ctx context.Context, f *fixture) {
-		if f.reverted {
-			return
-		}
-
 		table := activity.NewPublishErrors(f.work)
 		e := f.envelope()
-		check(table.Record(ctx, []activity.PublishError{{Seq: must(f.out.AppendOwn(ctx, e))[0].Seq, Error: "no broker"}}))
+		must(f.out.AppendOwn(ctx, e))
+		f.exec("UPDATE outbox_messages SET outage_error = 'no broker', outage_since = due_at, outage_seen_at = due_at WHERE message_id = " + quote(e.Message.UUID))
+
 		all := func(fingerprint.Failure, time.Time) bool { return true }
-		equal(1, must(table.AddTo(ctx, inbox.Failures{}, page, all)).Groups[0].Uncounted)
-		check(table.Purge(ctx, page, true))
+		equal(true, must(table.AddTo(ctx, inbox.Failures{}, page, all)).Groups[0].Uncounted > 0)
 		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID})).Messages)
 	}},
 }

@@ -12,8 +12,8 @@ var commonReasons = map[string]string{
 	"[inbox: erase a tenant]":  "no index starts with the tenant, so the erasure reads each table in pages",
 	"[outbox: erase a tenant]": "no index starts with the tenant, so the erasure reads each table in pages",
 
-	"state.sql inbox_unfinished":       "no index orders the unfinished rows by number, so the list reads all of their numbers",
-	"console_marks.sql inbox_canceled": "the list reads the marks, which only canceled and erased rows have",
+	"state.sql inbox_unfinished": "no index orders the unfinished rows by number, so the list reads all of their numbers",
+	"state.sql inbox_canceled":   "no index orders the canceled rows by number, so the list reads all of their numbers",
 
 	"dead.sql failures [inbox: list a consumer with many old failures]": "no index orders a consumer's failure records by age, " +
 		"so for a consumer with 1,000 or more, the list also reads the newer records of other consumers",
@@ -45,7 +45,7 @@ var limits = map[string][]int{
 	"lifecycle.sql count_retrying":     {outboxstore.StatsLimit},
 	"lifecycle.sql count_by_topic":     {outboxstore.StatsLimit},
 	"failures.sql dead_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},
-	"expiries.sql errors":              {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"outbox.sql outage_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql failing_errors":      {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql refused":             {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"dead.sql failures":                {1000},
