@@ -133,9 +133,9 @@ func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 			_, err = o.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 			require.NoError(t, err)
 
-			var marks int
-			require.NoError(t, pool.QueryRow(t.Context(), `SELECT count(*) FROM (TABLE "kept_marks" UNION ALL TABLE "out_marks") AS k`).Scan(&marks))
-			require.Zero(t, marks)
+			var stored int
+			require.NoError(t, pool.QueryRow(t.Context(), `SELECT count(*) FROM "kept"`).Scan(&stored))
+			require.Zero(t, stored)
 		})
 	}
 }

@@ -83,7 +83,7 @@ func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
 
 		f.purge(inboxstore.Retention{Processed: time.Microsecond})
 		if s.db != nil {
-			require.Zero(t, f.count("inbox_stored")+f.count("inbox_stored_marks"), "the marks expire with the inbox rows")
+			require.Zero(t, f.count("inbox_stored"), "stripped rows expire with the inbox rows")
 		}
 
 		f.requireOutcome(inbox.Fresh, erased...)
@@ -121,7 +121,7 @@ func TestF9_ConcurrentErasuresMarkEveryPageOnce(t *testing.T) {
 			require.NoError(t, <-done)
 		}
 
-		require.Equal(t, []int{messages / 2, messages / 2}, []int{f.count("inbox_stored"), f.count("inbox_stored_marks")})
+		require.Equal(t, []int{messages / 2, messages / 2}, []int{f.count("inbox_stored"), f.count("inbox_stored WHERE stripped AND erased_at IS NOT NULL")})
 		f.forget(messages / 2)
 	})
 }

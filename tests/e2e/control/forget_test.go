@@ -2,9 +2,7 @@ package control_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"testing"
 	"time"
 
@@ -15,8 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func forgetProcessed(ctx context.Context, s stores, consumer string, progress func(int64)) (int64, error) {
@@ -123,7 +119,7 @@ func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
 		_, err = f.store.Purge(ctx, inboxstore.Retention{Stored: time.Microsecond}, 100)
 		require.NoError(t, err)
-		f.forget(0) // the marks outlast the payloads
+		f.forget(0) // stripped rows outlast the payloads
 
 		for _, id := range []string{"pending", "canceled", "canceled-retry", "erased", "erased-later", "edited"} {
 			require.Equal(t, inbox.Duplicate, f.redeliver(id), id)
@@ -301,42 +297,17 @@ func TestF9_ForgetReportsTheRecordsOfAFormerName(t *testing.T) {
 	})
 }
 
-// withoutFile is a dialect's SQL without one file.
-type withoutFile struct {
-	fs.FS
-	name string
-}
+func TestF7_F9_ForgetFailsWithoutATable(t *testing.T) {
+	onFreshDatabases(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		f.redeliver("a")
 
-func (w withoutFile) Open(name string) (fs.File, error) {
-	if name == w.name {
-		return nil, fs.ErrNotExist
-	}
-	return w.FS.Open(name)
-}
+		for _, table := range []string{"inbox_schema_routers", "inbox_schema_pauses"} {
+			f.exec("DROP TABLE " + table)
 
-func TestF7_F9_ForgetWithoutOptionalTables(t *testing.T) {
-	t.Parallel()
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			d := databases.Fresh(t, engine)
-			f := newInboxFixture(t, storesOf(d))
-			f.redeliver("a")
-
-			custom := d.Dialect
-			custom.SQL = withoutFile{custom.SQL, "inbox_forget.sql"}
-			_, err := inboxstore.New(uow.New(d.Beginner, custom)).ForgetProcessed(t.Context(), f.consumer, nil)
-			require.ErrorIs(t, err, errors.ErrUnsupported)
-
-			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 5))
-			f.forgetFails(0, inboxstore.ErrConsumerRunning, "heartbeats")
-			f.pauseEarlier()
-			f.forget(1)
-
-			f.redeliver("a")
-			for _, table := range []string{"inbox_schema_pauses", "inbox_stored_marks"} {
-				f.exec("DROP TABLE " + table)
-				f.forgetFails(0, errors.ErrUnsupported, "migrate up")
-			}
-		})
-	}
+			_, err := forgetProcessed(t.Context(), s, f.consumer, nil)
+			require.ErrorContains(t, err, table)
+			require.Equal(t, inbox.Duplicate, f.redeliver("a"))
+		}
+	})
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -323,38 +322,22 @@ func TestF3_F5_InboxFormerNames(t *testing.T) {
 	})
 }
 
-func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
+func TestF3_InboxPurgeDeletesCanceledRowWithoutInboxRow(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
-		for _, id := range []string{"old", "recent"} {
+		for _, id := range []string{"orphan", "retained"} {
 			f.accept(id, "", 0)
 			f.cancel(t.Context(), id, true, inbox.StateCanceled)
 		}
-
-		f.exec("DELETE FROM inbox_stored WHERE message_id = 'old'")
-		_, err := f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Hour}, 10)
-		require.NoError(t, err)
-		require.Equal(t, 1, f.count("inbox_stored_marks"))
-
-		f.finding("recent", inbox.StateCanceled)
+		f.exec("UPDATE inbox_messages SET consumer = 'audit' WHERE message_id = 'orphan'")
+		f.finding("orphan", inbox.StateCanceled)
 
 		time.Sleep(2 * time.Millisecond)
-		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, 10)
+		_, err := f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond, Processed: time.Hour}, 10)
 		require.NoError(t, err)
-		require.Zero(t, f.count("inbox_stored_marks"))
 
-		// A row without its own inbox row is deleted even if the sweep, which reads ten marks, does not reach it.
-		for _, id := range append(pauseIDs(10), "last") {
-			f.accept(id, "", 0)
-			f.cancel(t.Context(), id, true, inbox.StateCanceled)
-		}
-
-		f.exec("DELETE FROM inbox_stored WHERE message_id <> 'last'")
-		f.exec("UPDATE inbox_messages SET consumer = 'audit' WHERE message_id = 'last'")
-		time.Sleep(2 * time.Millisecond)
-		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 1)
-		require.NoError(t, err)
-		require.Zero(t, f.count("inbox_stored"))
+		require.Empty(t, f.find("orphan"))
+		f.finding("retained", inbox.StateCanceled)
 	})
 }
 
@@ -376,40 +359,4 @@ func TestF3_F5_InboxInvalidArguments(t *testing.T) {
 		_, err = store.Erase(ctx, inbox.Erasure{Consumer: "billing"})
 		require.ErrorContains(t, err, "neither MessageID nor Tenant")
 	})
-}
-
-func TestF7_InboxCancelAndEraseNeedTheMigration(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-
-			d := unmigrated(t, engine)
-			f := newInboxFixture(t, storesOf(d))
-			ctx := t.Context()
-			messages, _ := f.subscribe()
-			f.accept("processed", "", 0)
-			f.process(messages, "processed")
-
-			require.NoError(t, f.work.Do(ctx, func(ctx context.Context) error {
-				_, err := f.store.Cancel(ctx, f.consumer, "processed")
-				require.ErrorIs(t, err, errors.ErrUnsupported)
-				_, err = f.store.Accept(ctx, f.envelope("scheduled", "", time.Now().Add(time.Hour)))
-				return err
-			}))
-
-			for _, e := range []inbox.Erasure{{Tenant: f.tenant}, {Tenant: "nobody"}, {MessageID: "scheduled"}} {
-				_, err := f.store.Erase(ctx, e)
-				require.ErrorIs(t, err, errors.ErrUnsupported)
-			}
-
-			f.fail("processed")
-			f.finding("processed", inbox.StateHandled)
-			_, err := f.store.Purge(ctx, inboxstore.Retention{Stored: time.Hour}, 10)
-			require.NoError(t, err)
-
-			require.NoError(t, migrate.Up(ctx, d.DB, d.Dialect))
-			f.cancel(ctx, "scheduled", true, inbox.StateCanceled)
-			f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 2, Errors: 1})
-		})
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -12,22 +11,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// withdrawalStatements are the statements that start and unclaim a message, and purge marked rows.
+// withdrawalStatements are the statements that start, unclaim, cancel, erase and forget a message.
 var withdrawalStatements = []struct {
 	file, name string
 	args       []any
 }{
 	{"fence.sql", "start", []any{1, "r", " (claimed)"}},
 	{"inbox_cancel.sql", "unclaim", []any{1, " (claimed)"}},
-	{"inbox_cancel.sql", "expired", []any{time.Hour.Microseconds(), 10}},
-	{"inbox_cancel.sql", "strip", []any{"[1, 3]"}},
-	{"inbox_cancel.sql", "delete_expired", []any{"[1, 3]"}},
-	{"inbox_cancel.sql", "sweep", []any{0, 10}},
-	{"inbox_cancel.sql", "purge_stripped", []any{"[2, 4]"}},
-	{"dead.sql", "purge_rest", []any{`[{"consumer": "billing", "id": "2"}]`}},
+	{"inbox_cancel.sql", "cancel", []any{1, "billing", 1}},
+	{"inbox_erase.sql", "erase", []any{1, nil}},
+	{"inbox_forget.sql", "lock_stored", []any{"[1, 3]"}},
 }
 
-func TestF3_StartAndPurgeUseIndexesOnSQLite(t *testing.T) {
+func TestF3_StartAndCancelUseIndexesOnSQLite(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		for _, c := range withdrawalStatements {
 			queries, err := s.work.Dialect().Queries(c.file)
@@ -49,14 +45,13 @@ func TestF3_StartAndPurgeUseIndexesOnSQLite(t *testing.T) {
 	}, "sqlite")
 }
 
-func TestF3_StartAndPurgeReadFewRowsOnMariaDB(t *testing.T) {
+func TestF3_StartAndCancelReadFewRowsOnMariaDB(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		const digits = "(SELECT 0 AS d UNION SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4 UNION SELECT 5 UNION SELECT 6 UNION SELECT 7)"
 		f.exec(fmt.Sprintf(`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, due_at, finished_at)
-			SELECT i, 'billing', '', i, '', '{}', 'processed', 1, i %% 2
+			SELECT i, 'billing', '', i, '', '{}', 'canceled', 1, 1
 			FROM (SELECT 1 + a.d + 8 * b.d + 64 * c.d + 512 * e.d AS i FROM %[1]s AS a, %[1]s AS b, %[1]s AS c, %[1]s AS e) AS numbers`, digits))
-		f.exec("INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, 1 FROM inbox_stored")
 		f.exec("INSERT INTO inbox_messages (consumer, message_id) SELECT consumer, message_id FROM inbox_stored")
 
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {

@@ -114,7 +114,7 @@ func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 		}
 
 		if s.db != nil {
-			require.Zero(t, f.count("inbox_stored")+f.count("inbox_stored_marks"))
+			require.Zero(t, f.count("inbox_stored"))
 		}
 	})
 }
