@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
@@ -22,13 +21,6 @@ import (
 // sqlFacts reads all rows about a message, across the inbox's tables. It changes and locks nothing.
 type sqlFacts struct {
 	db *sqlrun.Runner
-
-	marks            *optional.Feature
-	errNoMessageRows error
-}
-
-func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
-	return &sqlFacts{db: db, marks: optional.New(db.Work(), "inbox_cancel.sql")}
 }
 
 // The tables that a fact can come from, as the statement find_message names them.
@@ -45,10 +37,9 @@ type fact struct {
 	queue string // the consumer, or one of its queues
 	state string // such as inboxLeased or storedLeased; the tables share no values, and a failure count has ""
 	inbox.Finding
-	isOriginal     bool      // the row is the saved original of an edited message
-	at, finishedAt time.Time // at is when an inbox row was recorded, a stored row is due, or the message last failed
-	stripped       bool      // the row has no content, and remains only to record a cancellation or an erasure
-	canceledAt     time.Time
+	isOriginal     bool             // the row is the saved original of an edited message
+	at, finishedAt time.Time        // at is when an inbox row was recorded, a stored row is due, or the message last failed
+	stripped       bool             // the row has no content, and remains only to record a cancellation or an erasure
 	origin         rowformat.Origin // Store sets it only for a row that it has locked
 }
 
@@ -258,19 +249,3 @@ const (
 	storedProcessed = "processed"
 	storedCanceled  = "canceled"
 )
-
-// hasLostContent reports whether the stored row seq, which has the given message ID, is canceled or erased.
-func (s *sqlFacts) hasLostContent(ctx context.Context, id string, seq int64) (lost bool, err error) {
-	err = s.db.Do(ctx, func(ctx context.Context) error {
-		rows, err := s.read(ctx, id)
-		lost = slices.ContainsFunc(rows, func(f fact) bool { return f.Seq == seq && (f.Erased || f.state == storedCanceled) })
-		return err
-	})
-	return lost, err
-}
-
-func (s *sqlFacts) readMessageRows(ctx context.Context, _ optional.Tx, consumer, id string) (*messageRows, error) {
-	return s.readMessage(ctx, consumer, id)
-}
-
-func (s *sqlFacts) loadMarksIfAvailable(context.Context, facts) error { return nil }

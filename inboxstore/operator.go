@@ -26,9 +26,10 @@ type sqlOperator struct {
 	routers   *activity.HeartbeatTable // the heartbeats, from which ForgetProcessed learns which consumers run
 	throttles *sqlrun.Runner           // erases a tenant from the tables of package router/throttle
 
-	// These name statements that only PostgreSQL needs, and are otherwise [sqlrun.NoStatement].
+	// These name statements that not every database needs, and are otherwise [sqlrun.NoStatement].
 	swapLockTimeout string // sets the transaction's lock timeout, and returns the previous one
 	listWriters     string // lists the open transactions that have written inbox rows
+	checkPrivileges string // fails unless the role has the privileges that Erase needs
 }
 
 func newSQLOperator(
@@ -54,5 +55,6 @@ func newSQLOperator(
 		throttles:       sqlrun.New(work, "throttle_operator.sql"),
 		swapLockTimeout: db.FirstAvailable("lock_wait"),
 		listWriters:     db.FirstAvailable("writers"),
+		checkPrivileges: db.FirstAvailable("check_privileges"),
 	}
 }

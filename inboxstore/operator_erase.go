@@ -69,8 +69,9 @@ const erasePageSize = 600
 // the others. They get ErrInFlight after half of LockWait, and must return it. On MySQL, MariaDB and
 // SQLite, the connection's lock timeout replaces LockWait. MySQL and MariaDB can also report a deadlock.
 //
-// Erase fails if the role lacks a privilege on a table that can hold the data, or if PostgreSQL's row-level
-// security restricts the role on one of the library's tables. A dry run needs only the SELECT privilege.
+// Erase fails before it changes anything if the role lacks a privilege on a table that can hold the data, or
+// if PostgreSQL's row-level security restricts the role on one of the library's tables. A dry run needs only
+// the SELECT privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	var noSources erasure.Sources
 	result, _, err := s.erase(ctx, e, noSources)
@@ -160,7 +161,7 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 // eraseOthers erases the selected messages, except those of the calling handler. An erasure without an ID also marks
 // the tenant's processed messages as erased, and deletes the tenant's rate limits.
 func (r *eraser) eraseOthers(ctx context.Context) error {
-	if err := erasure.RequireAllRowsVisible(ctx, r.operator.db.Work()); err != nil {
+	if err := r.checkAccess(ctx); err != nil {
 		return err
 	}
 
@@ -196,6 +197,23 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return nil
 	}
 	return r.eraseThrottles(ctx)
+}
+
+// checkAccess fails if the role cannot see or change all of the data. Each message has a separate transaction, so a
+// missing privilege would otherwise show only at the first message that needs it, after others were erased.
+func (r *eraser) checkAccess(ctx context.Context) error {
+	db := r.operator.db
+	if err := erasure.RequireAllRowsVisible(ctx, db.Work()); err != nil {
+		return err
+	}
+
+	if r.erasure.DryRun || r.operator.checkPrivileges == sqlrun.NoStatement {
+		return nil
+	}
+	return db.Do(ctx, func(ctx context.Context) error {
+		_, err := db.Exec(ctx, r.operator.checkPrivileges)
+		return err
+	})
 }
 
 // countAttempts returns the number of recorded attempts of a message ID, by consumer and tenant.

@@ -211,7 +211,7 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (consumers [
 	// rest holds the rows that need a transaction each. Those are the rows that giveUpMany could not decide, or the
 	// whole page if it has one row. Dividing a page thus ends at single rows.
 	rest := page
-	if len(page) > 1 {
+	if s.retries.transitions.usesBulk(len(page)) {
 		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
 			consumers, rest, err = s.retries.transitions.giveUpMany(ctx, page, escape)
 			return err

@@ -2,7 +2,6 @@ package storetest
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,9 +28,6 @@ func forgottenMessagesRunAgain(t *testing.T, b *inboxBench) {
 	}
 
 	n, err := b.store.(forgetter).ForgetProcessed(t.Context(), "consumer", nil)
-	if errors.Is(err, errors.ErrUnsupported) {
-		t.Skipf("the dialect cannot forget a consumer: %v", err)
-	}
 	require.NoError(t, err)
 	require.EqualValues(t, len(own), n)
 
