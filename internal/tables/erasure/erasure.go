@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -55,8 +54,6 @@ type Result struct {
 	Unverified []Message
 	// NotReached describes the other places that can still hold the data.
 	NotReached []string
-	// RowSecurity has an entry for each database in which policies may have hidden rows.
-	RowSecurity []rowsecurity.Finding
 }
 
 // Err returns the first error of the stores.

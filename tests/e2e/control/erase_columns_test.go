@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
@@ -20,7 +21,7 @@ func (f inboxFixture) columns(id string) (c storedColumns) {
 
 	row := "inbox_stored WHERE message_id = '" + id + "'"
 	require.Equal(f.t, 1, f.count(row), id)
-	require.Equal(f.t, 1, f.count(row+" AND consumer = 'billing' AND finished_at >= (SELECT min(recorded_at) FROM inbox_messages)"), id)
+	require.Equal(f.t, 1, f.count(row+" AND consumer = 'billing' AND finished_at > "+f.epoch()), id)
 
 	const columns = `state, length(payload) > 0, erased_at IS NOT NULL, stripped,
 		expired_leases IS NOT NULL OR first_expired_at IS NOT NULL OR last_expired_at IS NOT NULL`
@@ -28,6 +29,14 @@ func (f inboxFixture) columns(id string) (c storedColumns) {
 		Scan(&c.state, &c.hasContent, &c.erased, &c.stripped, &c.hasExpiries)
 	require.NoError(f.t, err)
 	return c
+}
+
+// epoch returns the Unix epoch as a literal for a time column.
+func (f inboxFixture) epoch() string {
+	if f.work.Dialect().Name == dialect.Postgres.Name {
+		return "'epoch'"
+	}
+	return "0"
 }
 
 func (f inboxFixture) countExpiredLeases() {
