@@ -13,7 +13,7 @@ import (
 )
 
 func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
-	store := newStore(sqlTable{db: sqlrun.New(nil)}, nil, newOptionalTables(nil), nil)
+	store := newStore(sqlTable{db: sqlrun.New(nil)}, nil, nil)
 	now := time.Now()
 	orders := storage.OnlyTopics("orders")
 	mail := storage.OnlyTopics("mail")
