@@ -1,13 +1,7 @@
 package storetest_test
 
 import (
-	"io/fs"
-	"regexp"
-	"strings"
 	"testing"
-	"testing/fstest"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -58,42 +52,6 @@ func TestC3_FirstOrderingKeyIsClaimedInOrder(t *testing.T) {
 	for _, d := range claimDatabases {
 		t.Run(d.name, func(t *testing.T) { claimtest.FirstKey(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
 	}
-}
-
-// A copy of the PostgreSQL dialect can replace claim_marked with claim_bounded, and keep claim_keyless.
-// Its claim_due_keys then has the arguments and columns of claim_bounded.
-func TestC3_DialectWithoutKeyMark(t *testing.T) {
-	files := fstest.MapFS{}
-	names, err := fs.Glob(dialect.Postgres.SQL, "*.sql")
-	require.NoError(t, err)
-
-	for _, name := range names {
-		text, err := fs.ReadFile(dialect.Postgres.SQL, name)
-		require.NoError(t, err)
-		files[name] = &fstest.MapFile{Data: text}
-	}
-
-	head, claims, found := strings.Cut(string(files["stored.sql"].Data), "-- name: claim_marked")
-	require.True(t, found)
-
-	keyless := regexp.MustCompile(`(?s)-- name: claim_keyless\n.*?;\n`).FindString(claims)
-	require.NotEmpty(t, keyless)
-
-	unmarked := strings.NewReplacer(
-		keyless, keyless, // claim_keyless stays unchanged
-		"$13::bigint", "-1",
-		", (SELECT min(seq) FROM keys)", "",
-		"claimed.*, NULL::bigint", "claimed.*",
-	)
-	files["stored.sql"].Data = []byte(head + "-- name: claim_bounded" + unmarked.Replace(claims))
-
-	own := dialect.Postgres
-	own.SQL = files
-
-	open := database{driver: "pgx", dialect: own}.prepare(t)
-
-	claimtest.FirstKey(t, claimtest.Inbox(open(t), "billing"))
-	claimtest.ScheduledKeys(t, claimtest.Inbox(open(t), "shipping"))
 }
 
 func TestC3_LockedRowDoesNotHoldBackOthers(t *testing.T) {

@@ -6,37 +6,13 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-func TestC13_DialectWithoutFilter(t *testing.T) {
-	old := dialect.SQLite
-	old.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
-	store := outboxstore.New(database{driver: "sqlite", dialect: old}.prepare(t)(t))
-
-	publisher := gochannel.NewGoChannel(gochannel.Config{}, nil)
-	defer publisher.Close()
-
-	_, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{})
-	require.NoError(t, err)
-
-	_, err = outboxstore.NewForwarder(store, publisher,
-		outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")})
-	require.ErrorContains(t, err, "claim_topics")
-
-	_, err = router.New(router.Config{
-		Outbox: struct{ router.Outbox }{store}, Routes: []router.Route{{Topics: []string{"a"}, Publisher: publisher}},
-	}, nil)
-	require.ErrorContains(t, err, "claim_topics")
-}
 
 // claimExcept claims up to limit rows of all other topics, and returns their message IDs.
 func claimExcept(t *testing.T, store *outboxstore.Store, topic string, limit int) (ids []string) {

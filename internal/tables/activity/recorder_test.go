@@ -73,13 +73,9 @@ func wait(d time.Duration) {
 func TestE10_CountsAreWrittenOncePerPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFaulty(t)
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 		logger := watermill.NewCaptureLogger()
 		stop := StartRecording(f.work, logger)
-
-		Count(f.work, "billing", Processed, 7)
-		wait(time.Minute)
-		require.Empty(t, logger.Captured(), "a missing table is not logged")
-		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 
 		f.begun.Store(0)
 		for range 1000 {
@@ -88,7 +84,7 @@ func TestE10_CountsAreWrittenOncePerPeriod(t *testing.T) {
 		Count(f.work, "nul\x00", Processed, 1)
 		wait(time.Hour)
 		require.EqualValues(t, 1, f.begun.Load())
-		require.Equal(t, Counts{Processed: 1000}, f.total(t, "billing"), "counts from before the migration are dropped")
+		require.Equal(t, Counts{Processed: 1000}, f.total(t, "billing"))
 
 		f.down.Store(true)
 		for range 3 {

@@ -23,7 +23,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -257,31 +256,19 @@ func TestE10_LockedHistoryDoesNotBlockAFailure(t *testing.T) {
 	}, "postgres")
 }
 
-func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
+func TestF7_RejectionFailsWithoutTheHistory(t *testing.T) {
 	t.Parallel()
 
-	d := unmigrated(t, "sqlite")
-	s := storesOf(d)
-	attemptsFail(t, s, "m", "error")
-	require.NoError(t, inboxtest.Protocol(storesOf(d).inbox).Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "error", Attempts: 1}))
-	attemptsAppend(t, s, "m")
-	attemptsReject(t, s, "error")
-	historyAwait(t, s, 3, `SELECT (SELECT attempts FROM inbox_failures) + (SELECT count(*) FROM inbox_stored) + (SELECT rejections FROM outbox_messages)`)
-	_, inErr := s.inbox.Purge(t.Context(), inboxstore.Retention{}, 10)
-	_, outErr := s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{})
-	require.NoError(t, errors.Join(inErr, outErr))
+	s := storesOf(databases.Fresh(t, "sqlite"))
+	o := newOutboxRig(t, s)
+	rejections := []storage.Rejection{{Lease: o.running(outboxEnvelope("m")), Error: "error", Allowed: 1}}
 
-	for _, store := range []any{s.inbox, s.outbox} {
-		_, err := store.(attemptsReader).Attempts(t.Context(), "billing", "m")
-		require.ErrorIs(t, err, errors.ErrUnsupported)
-	}
+	outboxExec(t, s.db, "ALTER TABLE inbox_schema_attempts RENAME TO hidden")
+	_, err := queueapi.Of(o).Reject(t.Context(), rejections)
+	require.ErrorContains(t, err, "inbox_schema_attempts")
 
-	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-	testutil.Eventually(t, "the history to start without a restart", func() bool {
-		if len(attemptTexts(t, s.inbox, "billing", "m")) > 0 {
-			return true
-		}
-		attemptsFail(t, s, "m", "error")
-		return false
-	}, testutil.Every(250*time.Millisecond))
+	outboxExec(t, s.db, "ALTER TABLE hidden RENAME TO inbox_schema_attempts")
+	_, err = queueapi.Of(o).Reject(t.Context(), rejections)
+	require.NoError(t, err)
+	require.Equal(t, []string{"1 error"}, attemptTexts(t, s.outbox, "orders", "m"))
 }

@@ -3,8 +3,6 @@ package control_test
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"fmt"
 	"testing"
 	"time"
 
@@ -14,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -112,59 +109,25 @@ func TestF3_OutboxCancelWithAnOldSnapshot(t *testing.T) {
 	}, "postgres", "mariadb")
 }
 
-func TestF3_OutboxPurgeDeletesMarks(t *testing.T) {
+func TestF3_OutboxPurgeDeletesCanceledRows(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
-		ctx := t.Context()
-		var seq int64
-		for i := range 12 {
-			seq = o.add(outboxEnvelope(fmt.Sprint(i)))
-			o.cancel(ctx, fmt.Sprint(i))
-		}
+		o.add(outboxEnvelope("canceled"))
+		o.cancel(t.Context(), "canceled")
 
-		outboxExec(t, s.db, fmt.Sprint("DELETE FROM outbox_messages WHERE seq = ", seq)) // as an earlier release would
-		for _, left := range []int{12, 11} {                                             // each call examines 10 marks
-			_, err := o.Purge(ctx, outboxstore.PurgePolicy{Chunk: 1})
+		_, err := o.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Microsecond})
+		require.NoError(t, err)
+		require.Len(t, o.find("canceled"), 1, "it has the retention of published rows")
+
+		testutil.Eventually(t, "the purge of the canceled row", func() bool {
+			_, err := o.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 			require.NoError(t, err)
-			require.Equal(t, left, outboxCount(t, s.db, "outbox_messages_marks"))
-		}
-
-		testutil.EventuallyNoError(t, "the purge of the marks", func() error {
-			if _, err := o.Purge(ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond}); err != nil {
-				return err
-			}
-			if left := outboxCount(t, s.db, "outbox_messages_marks"); left != 0 {
-				return fmt.Errorf("%d rows are left", left)
-			}
-			return nil
+			return len(o.find("canceled")) == 0
 		})
 	})
 }
 
-// On SQLite, a requeue can reuse the number of a deleted row.
-func TestF3_OutboxIgnoresTheMarkOfAnEarlierRow(t *testing.T) {
-	onEngines(t, func(t *testing.T, s stores) {
-		o := newOutboxRig(t, s)
-		ctx := t.Context()
-		dead := o.rejected(outboxEnvelope("requeued"), "refused", 1)
-		reused := o.add(outboxEnvelope("erased"))
-		o.erase(inbox.Erasure{MessageID: "erased"})
-		outboxExec(t, s.db, "DELETE FROM outbox_messages WHERE message_id = 'erased'",
-			"UPDATE outbox_messages_marks SET canceled_at = canceled_at - 1000, erased_at = erased_at - 1000")
-		_, err := o.Requeue(ctx, dead)
-		require.NoError(t, err)
-
-		_, err = o.Complete(ctx, []outboxstore.Lease{o.claim("requeued")[0].Lease}, true)
-		require.NoError(t, err)
-		require.Equal(t, inbox.ChangeResult{State: inbox.StatePublished}, o.cancel(ctx, "requeued"))
-		require.Equal(t, inbox.EraseResult{Messages: 1, Errors: 1}, o.erase(inbox.Erasure{MessageID: "requeued"}))
-
-		row := o.read(reused)
-		require.Equal(t, []bool{false, true}, []bool{row.Canceled, row.Erased})
-	}, "sqlite")
-}
-
-func TestF3_OutboxMarksStayInTheSchemaOfTheOutbox(t *testing.T) {
+func TestF3_OutboxCancelUsesTheSchemaOfTheOutbox(t *testing.T) {
 	t.Parallel()
 
 	s := storesOf(databases.Fresh(t, "postgres"))
@@ -195,47 +158,12 @@ func TestF3_OutboxMarksStayInTheSchemaOfTheOutbox(t *testing.T) {
 		})
 	}
 
-	require.ErrorIs(t, cancel("tenant without marks", false), errors.ErrUnsupported)
-	outboxExec(t, s.db, "CREATE TABLE "+tenant+".outbox_messages_marks (LIKE outbox_messages_marks INCLUDING ALL)")
 	require.NoError(t, cancel("not forwarded here", false))
 	backend.Of(s.work).Forwards()
 	require.NoError(t, cancel("pinned", false))
 
 	require.NoError(t, cancel("pinned again", true))
 	require.Equal(t, inbox.StateCanceled, o.find("pinned")[0].State)
-	require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages_marks"))
-	require.Equal(t, 2, outboxCount(t, s.db, tenant+".outbox_messages_marks"))
-}
-
-func TestF7_OutboxWithoutMarks(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-
-			d := unmigrated(t, engine)
-			s := storesOf(d)
-			o := newOutboxRig(t, s)
-			ctx := t.Context()
-			o.published(outboxEnvelope("published"))
-
-			require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
-				require.NoError(t, o.Stage(ctx, "orders", outboxEnvelope("published").Message, outboxEnvelope("pending").Message))
-				_, err := o.Cancel(ctx, "orders", "pending")
-				require.ErrorIs(t, err, errors.ErrUnsupported)
-				return nil
-			}))
-
-			for _, e := range []inbox.Erasure{{MessageID: "pending"}, {Tenant: "unknown", DryRun: true}} {
-				_, err := o.Erase(ctx, e)
-				require.ErrorIs(t, err, errors.ErrUnsupported)
-			}
-
-			require.Equal(t, outboxstore.Forwarded, o.read(o.find("published")[0].Seq).State)
-			_, err := o.Purge(ctx, outboxstore.PurgePolicy{})
-			require.NoError(t, err)
-
-			require.NoError(t, migrate.Up(ctx, d.DB, d.Dialect))
-			require.Equal(t, outboxCanceled, o.cancel(ctx, "pending"))
-		})
-	}
+	require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages WHERE state = 'canceled'"))
+	require.Equal(t, 2, outboxCount(t, s.db, tenant+".outbox_messages WHERE state = 'canceled'"))
 }

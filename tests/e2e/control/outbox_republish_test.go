@@ -68,7 +68,7 @@ func TestF8_RepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 		erasure, err := s.db.BeginTx(t.Context(), nil) // Erase would commit immediately
 		require.NoError(t, err)
 
-		_, err = erasure.Exec("INSERT INTO outbox_messages_marks (seq, erased_at) SELECT seq, now() FROM outbox_messages FOR UPDATE")
+		_, err = erasure.Exec("UPDATE outbox_messages SET erased_at = now()")
 		require.NoError(t, err)
 
 		go func() {

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
@@ -201,27 +200,21 @@ func TestF4_ServicesWithTheSameTicksAreWarned(t *testing.T) {
 	})
 }
 
-func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
+// Without its definitions, a schedule could send past ticks after a change.
+func TestF4_ScheduleFailsWhileItsDefinitionsAreMissing(t *testing.T) {
 	t.Parallel()
 
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
+	s := storesOf(databases.Fresh(t, "sqlite"))
+	d := recurringDeployments{newRecurringReplicas(t, s), s}
+	d.start("", router.Recurring{Name: "job", Cron: "* * * * * *", Topic: "jobs", CatchUp: 1})
+	awaitPublished(t, &d.broker, 1)
 
-			db := databases.Fresh(t, engine)
-			require.NoError(t, migrate.BackTo(t.Context(), db.DB, db.Dialect, 3))
-			s := storesOf(db)
-			d := recurringDeployments{newRecurringReplicas(t, s), s}
-			d.accepted = withoutControls
-			d.start("", router.Recurring{Name: "job", Cron: "* * * * * *", Topic: "jobs", CatchUp: 1})
-			awaitPublished(t, &d.broker, 1)
-			require.NoError(t, migrate.Up(t.Context(), db.DB, db.Dialect))
+	outboxExec(t, s.db, "ALTER TABLE outbox_messages_recurring RENAME TO hidden")
+	testutil.Eventually(t, "the failure", func() bool { return d.log.Has("error", "recurring_failed") }, testutil.Showing(d.log.String))
+	sent := outboxCount(t, s.db, "outbox_messages")
 
-			testutil.Eventually(t, "the stored definition", d.has("outbox_messages_recurring", "since IS NULL"),
-				testutil.Showing(d.log.String))
-			require.Equal(t, 1, d.log.Count("error", "recurring_definitions_unavailable"), d.log)
-		})
-	}
+	outboxExec(t, s.db, "ALTER TABLE hidden RENAME TO outbox_messages_recurring")
+	awaitPublished(t, &d.broker, sent+1)
 }
 
 func TestF4_DefinitionsAreFoundByIndex(t *testing.T) {

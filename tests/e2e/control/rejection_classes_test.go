@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -107,19 +106,6 @@ func TestC6_UnclassifiedErrorsDoNotUseUpRejections(t *testing.T) {
 	})
 }
 
-func TestC6_SlowReadOfTheCountDoesNotUseUpRejections(t *testing.T) {
-	onEngines(t, func(t *testing.T, s stores) {
-		r := newClassRig(t, s)
-		r.attempt(4, timesOut)
-		lock, err := s.db.Begin()
-		require.NoError(t, err)
-		_, err = lock.Exec("LOCK TABLE outbox_messages_unclassified")
-		require.NoError(t, err)
-		r.attempt(1, func() error { _ = lock.Rollback(); return isTooLarge() })
-		r.requireDeadAfter(4, isTooLarge)
-	}, "postgres")
-}
-
 func TestC6_F8_OperatorsResetBothCounts(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		r := newClassRig(t, s)
@@ -139,33 +125,7 @@ func TestC6_F8_OperatorsResetBothCounts(t *testing.T) {
 
 		changed(store.Edit(t.Context(), r.bad().Seq, inbox.Edit{Payload: []byte("new"), By: "test"}))
 		r.attempt(1, timesOut)
-		_, err := store.Purge(t.Context(), outboxstore.PurgePolicy{})
-		require.NoError(t, err)
-		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages_unclassified"), "only the current count remains")
+		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages WHERE message_id = 'bad' AND unclassified = 1"))
 		r.requireDeadAfter(5, isTooLarge)
-	})
-}
-
-func TestC6_FailuresWithoutAClassCountTowardTheLimit(t *testing.T) {
-	t.Run("before migration 7", func(t *testing.T) {
-		onSQL(t, func(t *testing.T, s stores) {
-			up := func() { require.NoError(t, migrate.Up(t.Context(), s.db, s.work.Dialect())) }
-			require.NoError(t, migrate.BackTo(t.Context(), s.db, s.work.Dialect(), 6))
-			defer up() // other tests reuse the database
-			r := newClassRig(t, s)
-			r.attempt(3, timesOut)
-			up()
-			r.attempt(2, timesOut)
-			r.requireDeadAfter(2, isTooLarge)
-		})
-	})
-
-	t.Run("reset and rejected by an earlier release", func(t *testing.T) {
-		onEngines(t, func(t *testing.T, s stores) {
-			r := newClassRig(t, s)
-			r.attempt(5, timesOut)
-			outboxExec(t, s.db, "UPDATE outbox_messages SET rejections = 4 WHERE message_id = 'bad'")
-			r.requireDeadAfter(1, isTooLarge)
-		}, "sqlite")
 	})
 }

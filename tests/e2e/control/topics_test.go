@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -288,36 +287,4 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 		stop()
 		require.Less(t, time.Since(began), time.Second, "shutdown must not wait for paused rows")
 	})
-}
-
-func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
-	t.Parallel()
-
-	d := unmigrated(t, "sqlite")
-	s := storesOf(d)
-	broker := &fake.Publisher{}
-	log := testlog.New()
-	r, err := router.New(router.Config{
-		Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats", CatchUp: 1}},
-		AcceptWarnings: withoutControls,
-	}, log)
-	require.NoError(t, err)
-
-	runUntilCanceled(t, r)
-	topicAppend(t, s, "orders", "", "before")
-	awaitPublished(t, broker, 1)
-	testutil.Eventually(t, "the report that schedules are unavailable", func() bool {
-		return log.Has("error", "recurring_unavailable", "migrate up")
-	}, testutil.Showing(log.String))
-
-	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-	topicPause(t, s, "orders")
-	topicAppend(t, s, "orders", "", "after")
-	awaitPublished(t, broker, 2)
-
-	_, isTick := router.Tick(broker.Messages()[1])
-	require.True(t, isTick)
-	require.NotContains(t, broker.IDs(), "after")
-	require.Equal(t, 1, log.Count("error", "outbox_pauses_unreadable"), log)
-	require.Equal(t, 1, log.Count("error", "recurring_unavailable"), log)
 }
