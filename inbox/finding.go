@@ -18,10 +18,9 @@ type Lookup struct {
 	// Consumer restricts the search to one consumer. Empty means all consumers. The outbox ignores
 	// this field.
 	Consumer string
-	// Latest limits the inbox's search for an IdempotencyKey among dead and retrying messages. The
-	// search reads at most the Latest most recent dead messages and at most Latest retrying
-	// messages, so it can miss a match. With the indexes of migration 5, only messages with the key
-	// count. Zero means no limit. In-memory stores and the outbox ignore this field.
+	// Latest limits the inbox's search for an IdempotencyKey among dead and retrying messages. On
+	// PostgreSQL, the search then reads only about Latest messages with the key, of any tenant, so it
+	// can miss a match. Zero means no limit. Other stores and the outbox ignore this field.
 	Latest int
 }
 

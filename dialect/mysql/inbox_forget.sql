@@ -20,7 +20,7 @@ FROM (SELECT message_id, state, recorded_at, lease_until {next_rows}) AS m;
 FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = {1} AND o.message_id = m.message_id
 
 -- name: lock_stored
-SELECT o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN 1 ELSE 0 END
+SELECT o.seq, o.state = 'canceled' OR o.erased_at IS NOT NULL
 FROM {seqs $1} {row inbox_stored} {lock o};
 
 -- name: delete_stored

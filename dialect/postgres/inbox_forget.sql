@@ -26,11 +26,11 @@ FROM (SELECT message_id, state, recorded_at, lease_until FROM inbox_messages
       WHERE consumer = $1::text AND message_id > $2::text ORDER BY message_id LIMIT $3::int) AS m
 LEFT JOIN LATERAL (SELECT seq, state, lease_until FROM inbox_stored WHERE consumer = $1::text AND message_id = m.message_id OFFSET 0) AS o ON true;
 
--- Locks stored rows. Columns: the sequence number, and 1 if the row is canceled or erased.
+-- Locks stored rows. Columns: the sequence number, and whether the row is canceled or erased.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: lock_stored
-SELECT o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN 1 ELSE 0 END
+SELECT o.seq, o.state = 'canceled' OR o.erased_at IS NOT NULL
 FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) FOR UPDATE;
 
 -- Arguments: $1 JSON array of sequence numbers.

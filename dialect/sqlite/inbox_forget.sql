@@ -14,7 +14,7 @@ WHERE m.consumer = ?1 AND {selective m.message_id > ?2} ORDER BY m.message_id LI
 FROM inbox_stored AS o WHERE o.consumer = {1} AND o.message_id = m.message_id
 
 -- name: lock_stored
-SELECT o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN 1 ELSE 0 END
+SELECT o.seq, o.state = 'canceled' OR o.erased_at IS NOT NULL
 FROM inbox_stored AS o WHERE {listed ?1};
 
 -- name: delete_stored
