@@ -390,7 +390,7 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 	require.Zero(t, leased)
 
 	var open int
-	require.NoError(t, m.db.Get(&open, "SELECT count(*) FROM inbox_stored WHERE state <> 'processed'"))
+	require.NoError(t, m.db.Get(&open, "SELECT count(*) FROM inbox_stored WHERE state NOT IN ('processed', 'canceled')"))
 	require.Equal(t, len(m.open), open)
 
 	crashed := map[int]int{} // messages by their expired leases

@@ -104,6 +104,10 @@ func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 	_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", nil)}})
 	require.NoError(t, err)
 
+	// A finished row has no count, so a trigger records each one.
+	db.MustExec(`CREATE TRIGGER counted AFTER UPDATE ON inbox_stored WHEN new.expired_leases IS NOT NULL
+		BEGIN INSERT INTO effects VALUES (new.expired_leases); END`)
+
 	const lease = 100 * time.Millisecond
 	r, err := router.New(router.Config{
 		Inbox: db.inbox, Retry: router.Retry{Tries: 2, MaxAttempts: 100, Pauses: []time.Duration{}},
@@ -122,7 +126,7 @@ func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 
 	runUntilFinished(t, db, r)
 	var counts int
-	require.NoError(t, db.Get(&counts, "SELECT count(*) FROM inbox_stored_expiries"))
+	require.NoError(t, db.Get(&counts, "SELECT count(*) FROM effects"))
 	require.Zero(t, counts)
 }
 

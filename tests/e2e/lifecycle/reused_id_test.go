@@ -84,7 +84,7 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 		}
 
 		var unfinished int
-		require.NoError(c, db.Get(&unfinished, "SELECT count(*) FROM inbox_stored WHERE state <> 'processed'"))
+		require.NoError(c, db.Get(&unfinished, "SELECT count(*) FROM inbox_stored WHERE state NOT IN ('processed', 'canceled')"))
 		require.Zero(c, unfinished)
 	}, time.Minute, 5*time.Millisecond)
 

@@ -229,7 +229,7 @@ func (s *intakeSystem) awaitIdle(consumers ...string) error {
 
 // seq returns the row number of r.
 func (s *intakeSystem) seq(r *storedCommand) (seq int64, err error) {
-	query := s.db.Rebind("SELECT seq FROM inbox_stored WHERE consumer IN (?, ?) AND message_id = ? AND state <> 'processed'")
+	query := s.db.Rebind("SELECT seq FROM inbox_stored WHERE consumer IN (?, ?) AND message_id = ? AND state NOT IN ('processed', 'canceled')")
 	err = s.db.Get(&seq, query, r.consumer, rowformat.RetryQueue(r.consumer), r.storedID)
 	return seq, err
 }
@@ -243,7 +243,7 @@ func (s *intakeSystem) compare() error {
 	}
 	if err := errors.Join(
 		s.db.Select(&committed, "SELECT run FROM effects"),
-		s.db.Select(&rows, "SELECT consumer, message_id AS id, state, payload FROM inbox_stored WHERE state <> 'processed'"),
+		s.db.Select(&rows, "SELECT consumer, message_id AS id, state, payload FROM inbox_stored WHERE state NOT IN ('processed', 'canceled')"),
 	); err != nil {
 		return err
 	}

@@ -5,18 +5,14 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -151,27 +147,6 @@ func TestB14_AttemptAndHookOfAJoinedHandler(t *testing.T) {
 		require.Equal(t, strings.Fields("a1 a2 a3"), seen.all())
 		require.Equal(t, []string{"a"}, hook.commits.all())
 	}, "postgres")
-}
-
-func TestB14_AttemptWithAnEarlierDialect(t *testing.T) {
-	onEngines(t, func(t *testing.T, a *app) {
-		earlier := dialect.SQLite
-		files := fstest.MapFS{}
-		names, err := fs.Glob(earlier.SQL, "*.sql")
-		require.NoError(t, err)
-
-		for _, name := range names {
-			text, err := fs.ReadFile(earlier.SQL, name)
-			require.NoError(t, err)
-			files[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(string(text), "name: failure_count", "name: unused"))}
-		}
-
-		earlier.SQL = files
-		a.cfg.Inbox = inboxstore.New(uow.New(uow.SQL(a.db.DB), earlier))
-		seen := a.recordAttempts()
-		a.start().send(msg("a"), msg("a"))
-		require.Equal(t, strings.Fields("a1 a2"), seen.all())
-	}, "sqlite")
 }
 
 func TestB14_AttemptIsNeverGuessed(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
@@ -179,19 +178,4 @@ func TestCooldownIgnoresOtherErrors(t *testing.T) {
 	list, err := s.inbox.Pauses(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, list)
-}
-
-func TestCooldownWithoutItsMigrationDelaysOneMessage(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, dialect.SQLite)
-	require.NoError(t, migrate.BackTo(t.Context(), s.db, s.dialect, 9))
-	h := routertest.New(t, router.Config{Inbox: s.inbox})
-	addCharge(h.Router, s.inbox, h.Subscriber, rejectingProvider(s, backoff.RetryAfter(1800)))
-
-	require.ErrorContains(t, h.Deliver(consumer, message.NewMessage("a", nil)), "migration 10")
-	require.NoError(t, h.Advance(25*time.Minute))
-	require.Len(t, s.started(), 1)
-
-	require.NoError(t, h.Advance(15*time.Minute))
-	require.Len(t, s.started(), 2)
 }

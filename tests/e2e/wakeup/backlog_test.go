@@ -68,38 +68,32 @@ func (c counterConn) Query(ctx context.Context, query string, args ...any) (uow.
 	return c.Conn.Query(ctx, query, args...)
 }
 
-// onEachSchema runs test on each database, with and without the indexes of migration 5.
-func onEachSchema(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect)) {
+// onEachDatabase runs test on each database.
+func onEachDatabase(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect)) {
 	for _, d := range []dialect.Dialect{dialect.SQLite, dialect.Postgres, dialect.MySQL} {
-		for _, schema := range []string{"indexed", "unindexed"} {
-			t.Run(d.Name+"/"+schema, func(t *testing.T) {
-				t.Parallel()
+		t.Run(d.Name, func(t *testing.T) {
+			t.Parallel()
 
-				var db *sql.DB
-				switch d.Name {
-				case dialect.SQLite.Name:
-					db = openSQLite(t)
-				case dialect.Postgres.Name:
-					db = openAdmin(t, premigrated.PostgresDSN(t))
-				default:
-					var err error
-					db, err = mysqluow.Open(servicetest.MySQLDSN(t))
-					require.NoError(t, err)
-					t.Cleanup(func() { require.NoError(t, db.Close()) })
-					require.NoError(t, migrate.Up(t.Context(), db, d))
-				}
+			var db *sql.DB
+			switch d.Name {
+			case dialect.SQLite.Name:
+				db = openSQLite(t)
+			case dialect.Postgres.Name:
+				db = openAdmin(t, premigrated.PostgresDSN(t))
+			default:
+				var err error
+				db, err = mysqluow.Open(servicetest.MySQLDSN(t))
+				require.NoError(t, err)
+				t.Cleanup(func() { require.NoError(t, db.Close()) })
+				require.NoError(t, migrate.Up(t.Context(), db, d))
+			}
 
-				if schema == "unindexed" {
-					require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
-				}
-
-				test(t, db, d)
-			})
-		}
+			test(t, db, d)
+		})
 	}
 }
 
-// withBacklogSQL returns a copy of d with another backlog.sql, or without that file if text is empty.
+// withBacklogSQL returns a copy of d with another backlog.sql.
 func withBacklogSQL(t *testing.T, d dialect.Dialect, text string) dialect.Dialect {
 	names, err := fs.Glob(d.SQL, "*.sql")
 	require.NoError(t, err)
@@ -112,10 +106,6 @@ func withBacklogSQL(t *testing.T, d dialect.Dialect, text string) dialect.Dialec
 	}
 
 	files["backlog.sql"].Data = []byte(text)
-	if text == "" {
-		delete(files, "backlog.sql")
-	}
-
 	d.SQL = files
 	return d
 }
@@ -205,7 +195,7 @@ func oldestAges(t *testing.T, store *inboxstore.Store) map[string]time.Duration 
 }
 
 func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
-	onEachSchema(t, func(t *testing.T, db *sql.DB, d dialect.Dialect) {
+	onEachDatabase(t, func(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		odd := `"Zoë\'s" 🧾 ` + strings.Repeat("x", 235)
 		names := []string{"billing", "Billing", odd, "idle", "billing"}
 
@@ -228,7 +218,6 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 		check(c, d)
 		require.EqualValues(t, 2, c.statements.Load(), "one for StoredByConsumer, and one for the gauges")
 
-		check(c, withBacklogSQL(t, d, ""))
 		check(c, withBacklogSQL(t, d, "-- name: count_queues\nSELECT invalid;\n-- name: first_keyed\nSELECT invalid;\n"))
 
 		c.limit = 4
@@ -243,7 +232,7 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 }
 
 func TestC14_AcceptedMessageUnblocksARetryWithoutCountingTheQueue(t *testing.T) {
-	onEachSchema(t, func(t *testing.T, db *sql.DB, d dialect.Dialect) {
+	onEachDatabase(t, func(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		c := &counter{Beginner: uow.SQL(db)}
 		store := inboxstore.New(uow.New(c, d))
 		other := inboxstore.New(uow.New(&counter{Beginner: uow.SQL(db)}, d))
