@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -268,9 +267,9 @@ func (s *sqlFailures) addAttemptIfRunning(
 
 	// A stored message is still running if its lease token is current, which lock_leased tests by locking the row. Any
 	// other message is still running unless its inbox row says that it is processed, as it does after an erasure.
-	stillRunning := func(ctx context.Context, tx optional.Tx) (bool, error) {
+	stillRunning := func(ctx context.Context, history *sqlrun.Runner) (bool, error) {
 		if claim := deliveryClaim(ctx, key); claim != nil && claim.belongsTo(s.db.Work()) {
-			return tx.Row(ctx, "lock_leased", []any{claim.lease.Seq, claim.lease.Receipt}, new(int64))
+			return history.Row(ctx, "lock_leased", []any{claim.lease.Seq, claim.lease.Receipt}, new(int64))
 		}
 
 		state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
@@ -285,7 +284,7 @@ func (s *sqlFailures) recordDeath(ctx context.Context, r *record, escape escapeF
 	// AfterCommit cannot fail, because the transaction is the store's own.
 	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) })
 
-	var always func(context.Context, optional.Tx) (bool, error) // nil, so addAttempt checks no condition
+	var always func(context.Context, *sqlrun.Runner) (bool, error) // nil, so addAttempt checks no condition
 	return s.addAttempt(ctx, r.key, escape(r.lastError.String), r.attempts, always)
 }
 
@@ -298,7 +297,7 @@ func (s *sqlFailures) addAttempt(
 	key inbox.Key,
 	cause string,
 	number int,
-	wanted func(context.Context, optional.Tx) (bool, error),
+	wanted func(context.Context, *sqlrun.Runner) (bool, error),
 ) error {
 	f := activity.Failure{
 		Consumer:  key.Consumer,
@@ -312,7 +311,7 @@ func (s *sqlFailures) addAttempt(
 		return nil
 	}
 
-	added, err := s.history.RecordFailure(ctx, f, wanted)
+	added, err := s.history.Record(ctx, f, wanted)
 
 	// The delivery remembers the entry only after the commit, so that a rolled-back entry is written again. If
 	// AfterCommit fails, the delivery merely does not remember the entry.

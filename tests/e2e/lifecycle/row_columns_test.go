@@ -45,7 +45,7 @@ func (db *database) acceptOrder(t *testing.T, payload string) inboxstore.Result 
 }
 
 func onEachSQLDatabase(t *testing.T, name string, test func(*testing.T, *database)) {
-	for _, engine := range []string{"sqlite", "postgres", "mysql"} {
+	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(name+"/"+engine, func(t *testing.T) {
 			t.Parallel()
 			test(t, newDatabase(databases.Fresh(t, engine)))
