@@ -8,20 +8,26 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
 // Check verifies that the database is ready for the inbox. It returns an error if:
-//   - the tables are missing, or their schema is too old for this release;
+//   - the tables have another schema version, or lack a column or index;
+//   - the role cannot read them, or row-level security restricts it;
 //   - the transaction isolation level is not one that the inbox supports;
 //   - it detects a change to the inbox table that would lose or repeat messages; or
 //   - the database is SQLite and its busy timeout is 0.
+//
+// Check needs no privilege to write. A router also checks those privileges at startup.
 func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
 
-	// The statement "version" reads the schema version, and "probe" fails if a required table or column is missing.
-	if err := backend.Of(s.work).CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
+	if err := backend.Of(s.work).CheckConnection(ctx); err != nil {
+		return fmt.Errorf("inboxstore: %w", err)
+	}
+	if err := schema.Check(ctx, s.work, schema.Needs{Inbox: true}); err != nil {
 		return fmt.Errorf("inboxstore: %w", err)
 	}
 

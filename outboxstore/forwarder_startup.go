@@ -2,15 +2,18 @@ package outboxstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
-// awaitStartup checks the database for a forwarder without a router, and starts its heartbeats. It retries while the
-// database is unavailable. If ctx is canceled first, it starts nothing and returns no error.
+// awaitStartup checks the database for a forwarder without a router, and starts its heartbeats. It returns an error if
+// the tables or privileges are wrong, and retries after any other error.
+//
+// If ctx is canceled first, it starts nothing and returns no error.
 func (f *Forwarder) awaitStartup(ctx context.Context) (stopHeartbeats func(), err error) {
 	var failures failureStreak
 	for {
@@ -21,7 +24,7 @@ func (f *Forwarder) awaitStartup(ctx context.Context) (stopHeartbeats func(), er
 		if ctx.Err() != nil {
 			return func() {}, nil
 		}
-		if !dialect.Connection(err) {
+		if errors.As(err, new(schema.Problems)) {
 			return nil, fmt.Errorf("outboxstore: %w", err)
 		}
 
@@ -37,5 +40,11 @@ func (f *Forwarder) startUp(ctx context.Context) (stopHeartbeats func(), err err
 	ctx, done := timeout.Start(ctx)
 	defer done()
 
-	return activity.StartStandalone(ctx, f.outbox.UnitOfWork(), f.cfg.Logger)
+	work := f.outbox.UnitOfWork()
+	if err := schema.Check(ctx, work, schema.Needs{Outbox: true, Access: schema.Forward}); err != nil {
+		return nil, err
+	}
+
+	// The first claim reads the schema version again, and so detects a migration that precedes the first heartbeat.
+	return activity.StartStandalone(ctx, work, f.cfg.Logger)
 }

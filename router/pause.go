@@ -157,7 +157,6 @@ func (h *handler) consumerForPause(msg *message.Message) string {
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p := &h.plan
 	d := delivery.FromContext(msg.Context())
-	hasRetryQueue := p.hasInbox && !h.router.store.noRetryQueue
 
 	// A log, such as Kafka or watermill-sql, has no delivery limit, so holding and nacking its messages is safe. A
 	// partition in the message's context reveals Kafka even if a wrapper hides the subscriber's type.
@@ -170,7 +169,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	// With a Joiner, the handler joins a transaction that the subscriber has begun for the message. That transaction
 	// stays open while the message is held, so the hold must be short.
 	joinsTransaction := p.spec.cfg.Joiner != nil
-	inboxCanRedeliver := p.receivesStored && hasRetryQueue
+	inboxCanRedeliver := p.receivesStored && p.hasInbox
 	if joinsTransaction {
 		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
 	} else if !plan.BrokerRetainsMessage && inboxCanRedeliver {
@@ -196,7 +195,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 		// Any nack would discard the message, so the hold has no limit. watermill-amqp still nacks an unsettled
 		// message when it closes, so the message must be stored before that.
 		plan.HoldLimit = unlimited
-		plan.StoreBeforeNack = hasRetryQueue
+		plan.StoreBeforeNack = p.hasInbox
 
 	case !plan.BrokerRetainsMessage && p.hasInbox && !joinsTransaction && p.transport.AckDeadline == 0:
 		// Each nack could count toward a delivery limit, and no known ack deadline requires one, so the message is

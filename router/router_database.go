@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 )
 
 // keyIndexCheck is the name of the dialect's check for the unique index on idempotency keys.
@@ -60,8 +59,6 @@ func databaseWarning(check string) logline.Warning {
 
 	case engine.Check:
 		return logline.Advisory(logDatabaseUnsupported)
-	case rowsecurity.Check:
-		return rowsecurity.LogActive
 	case "lock wait": // it only delays a duplicate, and the application may need the long timeout
 		return logline.Advisory(logDatabaseDisruptive)
 	}

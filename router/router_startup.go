@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
 // This file has the two ends of the startup. checkSetup runs before any handler subscribes, and finishStartup after
@@ -48,15 +50,8 @@ func (r *Router) checkSetup(parent context.Context) error {
 		return pipeline.JoinDistinct(errs...)
 	}
 
-	var schemaErrs []error
-	if r.cfg.Inbox != nil {
-		schemaErrs = append(schemaErrs, r.cfg.Inbox.Check(ctx))
-	}
-	if r.cfg.Outbox != nil {
-		schemaErrs = append(schemaErrs, r.cfg.Outbox.Check(ctx))
-	}
-	if errors.Join(schemaErrs...) != nil {
-		return pipeline.JoinDistinct(slices.Concat(errs, schemaErrs)...)
+	if err := r.checkStores(ctx); err != nil {
+		return pipeline.JoinDistinct(append(errs, err)...)
 	}
 
 	// These checks also run for invalid handlers, so that one error lists every problem.
@@ -76,6 +71,38 @@ func (r *Router) checkSetup(parent context.Context) error {
 	}
 
 	return nil
+}
+
+// checkStores checks the tables and privileges that the configuration needs, and then runs the stores' own checks.
+func (r *Router) checkStores(ctx context.Context) error {
+	if r.cfg.Inbox == nil && r.cfg.Outbox == nil {
+		return nil
+	}
+
+	schemaErr := schema.Check(ctx, r.cfg.UnitOfWork, schema.Needs{
+		Inbox:     r.cfg.Inbox != nil,
+		Outbox:    r.cfg.Outbox != nil,
+		Recurring: len(r.cfg.Recurring) > 0,
+		Access:    schema.Serve,
+	})
+	if schemaErr != nil {
+		schemaErr = fmt.Errorf("router: %w", schemaErr)
+	}
+
+	// The stores would repeat a part of these problems. For any other error, they may know the cause, such as an unsafe
+	// connection pooler.
+	if errors.As(schemaErr, new(schema.Problems)) {
+		return schemaErr
+	}
+
+	var errs []error
+	if r.cfg.Inbox != nil {
+		errs = append(errs, r.cfg.Inbox.Check(ctx))
+	}
+	if r.cfg.Outbox != nil {
+		errs = append(errs, r.cfg.Outbox.Check(ctx))
+	}
+	return cmp.Or(pipeline.JoinDistinct(errs...), schemaErr)
 }
 
 // announce starts the router's heartbeats, and fills the cache of pauses, so that a paused consumer does not begin to

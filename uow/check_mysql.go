@@ -26,10 +26,6 @@ const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock ti
 // isolation level, or a server with a faulty JSON_TABLE. ctx must carry a transaction of w, whose connection the
 // checks examine.
 func (w *UnitOfWork) checkMySQLConnection(ctx context.Context) error {
-	if !isMySQL(w.dialect) {
-		return nil
-	}
-
 	var charset string
 	var database *string
 	if err := w.scanStoreRow(ctx, `SELECT @@character_set_client, DATABASE()`, &charset, &database); err != nil {

@@ -9,15 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 )
 
-// RowSecurity finds the library's tables on which row-level security is active for the role. It uses
-// a savepoint if ctx carries a transaction, and otherwise one round trip where the driver allows that.
-func (a internalAPI) RowSecurity(ctx context.Context) (rowsecurity.Finding, error) {
-	return a.work.findRowSecurity(ctx)
-}
-
-// findRowSecurity implements RowSecurity. A policy can hide the library's rows from its own queries, so the startup
-// checks report the tables that have one. The finding is empty if the dialect has no statement row_security.
-func (w *UnitOfWork) findRowSecurity(ctx context.Context) (found rowsecurity.Finding, err error) {
+// RowSecurity finds the library's tables on which row-level security restricts the role. If any names are given, it
+// examines only those tables. It uses a savepoint if ctx carries a transaction, and otherwise one round trip where the
+// driver allows that. Only PostgreSQL has such policies.
+func (a internalAPI) RowSecurity(ctx context.Context, only ...string) (found rowsecurity.Finding, err error) {
+	w := a.work
 	if w.rowSecurityQuery == "" {
 		return found, nil
 	}
@@ -28,7 +24,7 @@ func (w *UnitOfWork) findRowSecurity(ctx context.Context) (found rowsecurity.Fin
 			return err
 		}
 
-		found, err = rowsecurity.Read(rows)
+		found, err = rowsecurity.Read(rows, w.dialect.Names().Version, only)
 		return err
 	}
 

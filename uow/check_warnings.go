@@ -6,7 +6,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 )
 
 // Warnings checks the database and the dialect for risky settings. The router logs the warnings at
@@ -41,17 +40,11 @@ func (a internalAPI) Warnings(ctx context.Context) (found []health.Warning, err 
 		}
 	}
 
-	// If the check of row-level security fails, the other checks still run, and its error is returned with their
-	// warnings. Here and below, Detach keeps the checks out of any transaction that the caller's context carries.
-	active, rowSecurityErr := a.work.findRowSecurity(Detach(ctx))
-	if active.Found() {
-		general = append(general, health.Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
-	}
-
 	if a.work.warningsQuery == "" {
-		return general, rowSecurityErr
+		return general, nil
 	}
 
+	// Detach keeps the checks out of any transaction that the caller's context carries.
 	err = a.work.Do(Detach(ctx), func(ctx context.Context) error {
 		conn, err := backend.Of(a.work).StoreConn(ctx)
 		if err != nil {
@@ -92,9 +85,5 @@ func (a internalAPI) Warnings(ctx context.Context) (found []health.Warning, err 
 		return forEachRow(ctx, conn, a.work.sequencesQuery, collect)
 	}, Retry(startupCheckRetries)) // not ReadOnly, because the dialect's query may call nextval to check a sequence
 
-	found = append(general, found...)
-	if err != nil {
-		return found, err
-	}
-	return found, rowSecurityErr
+	return append(general, found...), err
 }

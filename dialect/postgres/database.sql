@@ -33,15 +33,27 @@ SELECT version() || CASE WHEN EXISTS (SELECT 1 FROM pg_catalog.pg_extension WHER
 SELECT coalesce(string_agg(name, ', ' ORDER BY name), '')
 FROM (SELECT logicalrelid::text AS name FROM pg_dist_partition ORDER BY 1 LIMIT 5) AS distributed;
 
--- Returns a row for each of the library's tables on which row-level security is active for the role.
--- The columns are the quoted role, the quoted table, and whether that table holds the schema version.
+-- Returns a row for each of the library's tables on which row-level security restricts the role. The
+-- columns are the quoted role, the quoted table, and the table's plain name.
+--
+-- A command is not restricted if a permissive policy has the condition true, and no restrictive policy
+-- has another. The statement examines SELECT, and each other command that the role may run.
 --
 -- Unlike warnings, it reads only the catalog, because a policy can make a query of its table fail.
 -- It omits partitions, whose policies do not apply to a query of the partitioned table.
 -- name: row_security
-SELECT quote_ident(current_user), format('%I.%I', n.nspname, c.relname), c.oid IS NOT DISTINCT FROM to_regclass('inbox_schema')
+SELECT quote_ident(current_user), format('%I.%I', n.nspname, c.relname), c.relname::text
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-WHERE c.oid = ANY (ARRAY({all_tables})) AND row_security_active(c.oid)
+WHERE c.oid = ANY (ARRAY({all_tables})) AND row_security_active(c.oid) AND EXISTS (
+    SELECT FROM (VALUES ('r', 'SELECT'), ('a', 'INSERT'), ('w', 'UPDATE'), ('d', 'DELETE')) AS command(code, privilege)
+    WHERE (code = 'r' OR has_table_privilege(c.oid, privilege)) AND (
+        SELECT bool_or(p.polpermissive AND coalesce(rows_if, code = 'a') AND (code IN ('r', 'd') OR coalesce(writes_if, rows_if)))
+               AND NOT bool_or(NOT p.polpermissive AND (rows_if IS FALSE OR code IN ('a', 'w') AND writes_if IS FALSE))
+        FROM pg_catalog.pg_policy AS p,
+             LATERAL (SELECT pg_get_expr(p.polqual, p.polrelid) = 'true', pg_get_expr(p.polwithcheck, p.polrelid) = 'true') AS always(rows_if, writes_if)
+        WHERE p.polrelid = c.oid AND p.polcmd::text IN ('*', code)
+          AND EXISTS (SELECT FROM unnest(p.polroles) AS role WHERE CASE role WHEN 0 THEN true ELSE pg_has_role(role, 'USAGE') END)
+    ) IS NOT TRUE)
 ORDER BY n.nspname, c.relname;
 
 -- Checks for known configuration problems. Returns one row for each setting that can lose or reject
@@ -92,7 +104,7 @@ WHERE c.relkind IN ('r', 'p') AND c.relname = (SELECT t.relname FROM pg_catalog.
   AND has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
 GROUP BY c.relname HAVING count(*) > 1;
 
--- Reports a sequence that the role cannot use, or that is behind the highest seq value in its table.
+-- Reports a sequence that is behind the highest seq value in its table.
 -- The columns are those of warnings.
 --
 -- PostgreSQL reports no last value for a sequence that has not been used since it was created or
@@ -106,12 +118,7 @@ FROM (SELECT pg_get_serial_sequence('outbox_messages', 'seq') AS name, (SELECT m
       UNION ALL SELECT pg_get_serial_sequence('inbox_stored', 'seq'), (SELECT max(seq) FROM inbox_stored)
       WHERE EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = to_regclass('inbox_stored') AND relkind = 'r')) AS q
 WHERE CASE WHEN q.greatest > 0 AND has_sequence_privilege(q.name, 'USAGE') AND NOT pg_is_in_recovery()
-      THEN coalesce(pg_sequence_last_value(q.name::regclass), nextval(q.name::regclass)) < q.greatest END
-UNION ALL
-SELECT 'privileges', format('this role lacks the USAGE privilege on the sequence %s, so inserting messages fails', q.name),
-       format('as the owner of the sequence, run: GRANT USAGE ON SEQUENCE %s TO %I', q.name, current_user)
-FROM (VALUES (pg_get_serial_sequence('outbox_messages', 'seq')), (pg_get_serial_sequence('inbox_stored', 'seq'))) AS q(name)
-WHERE NOT has_sequence_privilege(q.name, 'USAGE');
+      THEN coalesce(pg_sequence_last_value(q.name::regclass), nextval(q.name::regclass)) < q.greatest END;
 
 -- Returns one row for each setting that deserves attention but may be intentional. The columns are
 -- the check name, the cause and the remedy. `watermill-inbox check` prints these rows, and the

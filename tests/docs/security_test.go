@@ -3,6 +3,7 @@ package docs
 import (
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,6 +26,7 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 	granted := words("Privileges")
 
 	creation := regexp.MustCompile(`(?im)^CREATE TABLE (?:IF NOT EXISTS )?(\w+)`)
+	removal := regexp.MustCompile(`(?im)^DROP TABLE ([^;]+)`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.MySQL, dialect.SQLite} {
 		files, err := fs.Glob(d.Migrations, "*.sql")
 		require.NoError(t, err)
@@ -33,8 +35,14 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 		for _, file := range append(files, "optional/throttle.sql") {
 			script, err := fs.ReadFile(d.Migrations, file)
 			require.NoError(t, err)
-			for _, m := range creation.FindAllSubmatch(script, -1) {
-				tables = append(tables, string(m[1]))
+
+			up, _, _ := strings.Cut(string(script), "-- +goose Down")
+			for _, m := range creation.FindAllStringSubmatch(up, -1) {
+				tables = append(tables, m[1])
+			}
+			for _, m := range removal.FindAllStringSubmatch(up, -1) {
+				dropped := regexp.MustCompile(`\w+`).FindAllString(m[1], -1)
+				tables = slices.DeleteFunc(tables, func(table string) bool { return slices.Contains(dropped, table) })
 			}
 		}
 

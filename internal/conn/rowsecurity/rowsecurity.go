@@ -4,6 +4,7 @@ package rowsecurity
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
@@ -12,14 +13,14 @@ import (
 // Check is the name of the check in warnings.
 const Check = "row security"
 
-// A Finding describes the tables on which row-level security is active. It is zero if there are none.
+// A Finding describes the tables on which row-level security restricts the role. It is zero if there are none.
 type Finding struct {
 	Cause     string `json:"cause"`
 	Remedy    string `json:"remedy"`
 	OnVersion bool   `json:"-"` // one of the tables holds the schema version
 }
 
-// Found reports whether row-level security is active on any table.
+// Found reports whether row-level security restricts the role on any table.
 func (f Finding) Found() bool { return f.Cause != "" }
 
 // Fields returns the fields of [LogActive].
@@ -28,19 +29,22 @@ func (f Finding) Fields() map[string]any {
 }
 
 // Read reads and closes the rows of the dialect's statement row_security. Each row stands for an affected table. Its
-// columns are the quoted role, the quoted table, and whether that table holds the schema version.
-func Read(rows sqlrows.Rows) (f Finding, err error) {
+// columns are the quoted role, the quoted table, and the table's plain name. versionTable holds the schema version.
+// If only is not empty, Read ignores the tables that it does not name.
+func Read(rows sqlrows.Rows, versionTable string, only []string) (f Finding, err error) {
 	var role string
 	var tables, statements []string
 	err = sqlrows.Each(rows, func(scan sqlrows.Scan) error {
-		var table string
-		var holdsVersion bool
-		if err := scan(&role, &table, &holdsVersion); err != nil {
+		var table, name string
+		if err := scan(&role, &table, &name); err != nil {
 			return err
+		}
+		if len(only) > 0 && !slices.Contains(only, name) {
+			return nil
 		}
 
 		// A hidden schema version looks like missing migrations. With OnVersion, callers report the policy instead.
-		f.OnVersion = f.OnVersion || holdsVersion
+		f.OnVersion = f.OnVersion || name == versionTable
 		tables = append(tables, table)
 		statements = append(statements, "ALTER TABLE "+table+" DISABLE ROW LEVEL SECURITY;")
 		return nil

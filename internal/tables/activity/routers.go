@@ -80,9 +80,6 @@ func (r *HeartbeatTable) ReadWithReports(ctx context.Context) ([]Heartbeat, erro
 	return r.Read(ctx)
 }
 
-// LacksReports is false.
-func (r *HeartbeatTable) LacksReports() bool { return false }
-
 func scanWithReport(scan sqlrun.Scan) (h Heartbeat, err error) {
 	h.Report = new(Report)
 	var consumers, timeouts string

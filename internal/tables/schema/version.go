@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,4 +66,16 @@ func BlameVersion(ctx context.Context, work *uow.UnitOfWork, err error) error {
 		return err
 	}
 	return VersionError{Found: *version}
+}
+
+// CheckVersion is a shorter [Check] for commands that only need to know that they understand the tables. It takes one
+// statement if the version is right.
+func CheckVersion(ctx context.Context, work *uow.UnitOfWork) error {
+	version, err := ReadVersion(ctx, work)
+	if err == nil && version != nil {
+		return RequireVersion(work, version)
+	}
+
+	// The full check finds the cause.
+	return cmp.Or(Check(ctx, work, Needs{}), err)
 }

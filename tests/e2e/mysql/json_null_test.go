@@ -46,7 +46,7 @@ func TestA14_ServerThatReadsJSONNullAsTextIsRefused(t *testing.T) {
 		db := sql.OpenDB(c)
 		defer func() { require.NoError(t, db.Close()) }()
 		work := uow.New(uow.SQL(db), dialect.MySQL).WithIsolation(sql.LevelReadCommitted)
-		return backend.Of(work).CheckSchema(t.Context(), "SELECT 1", "SELECT 1 FROM DUAL WHERE false")
+		return backend.Of(work).CheckConnection(t.Context())
 	}
 
 	require.NoError(t, check(connector))

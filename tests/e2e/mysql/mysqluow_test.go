@@ -75,7 +75,7 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 	require.NoError(t, check(t, unguarded(t, dsn, "?"+variable+"='READ-COMMITTED'"), dialect.MySQL))
 
 	at := func(level sql.IsolationLevel) error {
-		return backend.Of(work.WithIsolation(level)).CheckSchema(t.Context(), `SELECT MAX(version) FROM inbox_schema`, `SELECT 1 FROM DUAL WHERE false`)
+		return backend.Of(work.WithIsolation(level)).CheckConnection(t.Context())
 	}
 
 	require.NoError(t, at(sql.LevelReadCommitted))

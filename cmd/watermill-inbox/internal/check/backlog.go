@@ -28,7 +28,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			return []Finding{warn(check, err.Error(), "check the database log")}
 		}
 
-		pauses, _ := db.Inbox.Pauses(ctx) // checkOptionalTables reports why they are unreadable
+		pauses, _ := db.Inbox.Pauses(ctx) // they only refine the causes below
 		for _, b := range backlog {
 			paused := slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == b.Consumer })
 			cause := fmt.Sprintf("consumer %q has %d unfinished and %d dead messages", b.Consumer, b.Pending, b.Dead)

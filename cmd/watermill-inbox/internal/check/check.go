@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
 // checkJSON is the output of check.
@@ -125,17 +124,12 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 		checkConnection,
 		checkEngine,
 		checkTransactions,
-		checkRowSecurity,
-		checkVersion,
-		checkPrivileges,
+		checkSchema,
 		checkStores,
-		checkOptionalTables,
-		checkThrottling,
 		checkStartupWarnings,
 		checkCharsets(app),
 		checkCluster,
 		checkRiskySettings,
-		checkIndexes,
 		checkPooler,
 		Backlog(handlers),
 	}
@@ -184,61 +178,7 @@ func checkRetention(flags retentionFlags) Finding {
 		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retryHorizon))
 }
 
-// checkVersion verifies that the schema is not older than this release requires. It accepts any
-// newer schema; checkStores fails later if that schema is incompatible.
-func checkVersion(ctx context.Context, db *database.DB) []Finding {
-	const check = "schema version"
-	migrateUp := "run: watermill-inbox migrate up"
-
-	version, err := db.SchemaVersion(ctx)
-	if database.SQLState(err) == database.InsufficientPrivilege {
-		cause := fmt.Sprintf("this role lacks SELECT on table %s or USAGE on its schema (%v)",
-			db.Dialect.Names().Version, err)
-		return []Finding{fail("privileges", cause, "run as the table owner: "+postgresGrantScript(ctx, db))}
-	}
-	if err != nil {
-		cause := fmt.Sprintf("cannot read the schema version (%v)", err)
-		return []Finding{fail(check, cause, "check that this is the right database, and check its log")}
-	}
-
-	// A nil version has three causes: a row-level security policy hides the version's row, that row is missing, or the
-	// tables do not exist. A migration does not help with the first.
-	if version == nil {
-		if active := db.RowSecurity(ctx); active.OnVersion {
-			return []Finding{fail(
-				check,
-				"the schema version is not visible, because row-level security is active on its table",
-				"apply the remedy of the warning about row security, then run this check again",
-			)}
-		}
-
-		if db.HasVersionTable(ctx) {
-			cause := fmt.Sprintf("the tables have no version, because %s is empty, as after a schema-only dump", db.Dialect.Names().Version)
-			return []Finding{fail(check, cause, "to restore the version, "+migrateUp)}
-		}
-
-		return []Finding{fail(
-			check,
-			"the tables do not exist in this schema under the configured names",
-			migrateUp+"; or set --schema and the --table-… flags to the names that the service uses",
-		)}
-	}
-
-	if *version < dialect.SchemaVersion {
-		cause := fmt.Sprintf("the schema version is %d, but this release requires %d", *version, dialect.SchemaVersion)
-		return []Finding{fail(check, cause, migrateUp)}
-	}
-
-	// Services do not read the history.
-	if db.HistoryIsEmpty(ctx) {
-		cause := "the migration history is empty, as after a schema-only dump, so it does not show which migrations are applied"
-		return []Finding{pass(check), warn("migration history", cause, "to restore the history, "+migrateUp)}
-	}
-
-	return []Finding{pass(check)}
-}
-
-// checkStores runs the stores' own checks: columns, isolation level and SQLite's busy timeout.
+// checkStores runs the stores' own checks, such as those of the isolation level and SQLite's busy timeout.
 func checkStores(ctx context.Context, db *database.DB) []Finding {
 	const remedy = "fix the problem described in the cause, then run this check again"
 

@@ -13,24 +13,25 @@ remaining checks.
   - "connection": The database is unreachable or rejects the connection.
   - "pooler mode": PgBouncer is in statement mode.
   - "transactions": The server is read-only, for example a standby.
-  - "schema version": The tables are missing or too old, their version row is missing, or row-level
-    security hides it.
+  - "schema version": The tables do not exist, have another version, or lack their version row.
+  - "tables": A table or column is missing, or the tables are in different PostgreSQL schemas.
+  - "index": A required index is missing or incomplete.
   - "privileges": The role lacks a privilege. The remedy lists the GRANT statements.
-  - "inbox and isolation", "outbox": A column is missing, the inbox table was altered so that
-    messages would be lost or handled twice, the isolation level is unknown, or SQLite's busy
-    timeout is 0.
+  - "row security": Row-level security restricts the role on one of the library's tables.
+  - "inbox and isolation", "outbox": The inbox table was altered so that messages would be lost or
+    handled twice, the isolation level is unknown, or SQLite's busy timeout is 0.
+
+The five checks from "schema version" on run together. They are those of a router with an inbox and
+an outbox.
 
 These checks report warnings, which do not affect the exit code. However, the exit code is 1 if the
-query for "durability", "access" or "index" returns an error.
+query for "durability" or "access" returns an error.
 
   - "engine": The server is Citus, CockroachDB, YugabyteDB, TiDB or Vitess, which are not supported.
   - "distributed tables": Citus distributes a table, so a handler's writes can be committed twice.
-  - "row security": Row-level security is active for the role on one of the library's tables, so
-    messages may be hidden from delivery, counts and erasures.
   - "migration history": The history has lost its rows, as in a schema-only dump.
-  - "operator controls": Migration 3, 4 or 6 to 10 is not applied, or the role lacks a privilege on
-    their tables. The remedy lists the GRANT statements.
-  - "throttling": The tables of "migrate throttle" exist, but the role lacks a privilege on them.
+  - "recurring messages": The role cannot use the tables of recurring messages.
+  - "throttling": The tables of "migrate throttle" exist, but the role cannot use them.
   - "durability": A crash can lose committed transactions.
   - "sequence": A sequence is behind the numbers in its table.
   - "encoding": The database encoding cannot store all Unicode characters.
@@ -39,7 +40,6 @@ query for "durability", "access" or "index" returns an error.
   - "search path": Several schemas in the PostgreSQL search path have the inbox or outbox table, and
     --schema is not set.
   - "access": Other roles have privileges on the library's tables.
-  - "index": An optional index is missing or incomplete.
   - "time-outs": A PostgreSQL statement or transaction timeout is 30 seconds or less, so it can
     abort a slow handler.
   - "prepared statements": A pooler shares prepared statements between clients.

@@ -5,25 +5,14 @@ import (
 	"database/sql"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 )
 
-const (
-	mysqlNodeNotReady     = 1047 // ER_UNKNOWN_COM_ERROR, from Galera
-	mysqlTableDenied      = 1142 // ER_TABLEACCESS_DENIED_ERROR
-	mysqlStatementLogging = 1665 // ER_BINLOG_STMT_MODE_AND_ROW_ENGINE
-)
-
-// withoutSafeUpdates is a prefix that only MariaDB executes. A server with sql_safe_updates rejects an UPDATE or
-// DELETE that uses no key, such as those of mysqlPrivilegeTests. On MariaDB, this prefix exempts the statement. MySQL
-// exempts a statement with a LIMIT, so those tests also have LIMIT 1.
-const withoutSafeUpdates = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ "
+const mysqlNodeNotReady = 1047 // ER_UNKNOWN_COM_ERROR, from Galera
 
 // checkMySQLTransactions detects a read-only replica.
 func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
@@ -103,96 +92,4 @@ func readCharsets(ctx context.Context, app *cli.App) (c mysqlserver.Charsets, er
 
 	err = db.QueryRowContext(ctx, mysqlserver.CharsetsQuery).Scan(&c.Client, &c.Connection, &c.Results)
 	return c, err
-}
-
-// tableWithColumn is a table, with a column that a statement can name to test a privilege.
-type tableWithColumn struct {
-	name   string
-	column string
-}
-
-// checkMySQLPrivileges is checkPrivileges for MySQL. Its test statements also reveal a binary log
-// format that rejects the library's writes.
-func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
-	names := db.Dialect.Names()
-	tables := []tableWithColumn{
-		{name: names.Inbox, column: "consumer"},
-		{name: names.Stored, column: "seq"},
-		{name: names.Failures, column: "consumer"},
-		{name: names.Outbox, column: "seq"},
-
-		// These tables exist only on MySQL. The first keeps the IDs of outbox messages unique, and the other two
-		// allocate message numbers.
-		{name: names.Outbox + "_ids", column: "seq"},
-		{name: names.Outbox + "_numbers", column: "id"},
-		{name: names.Stored + "_numbers", column: "id"},
-	}
-
-	missing, err := missingMySQLPrivileges(ctx, db, tables)
-	if dberror.MySQLNumber(err) == mysqlStatementLogging {
-		problem := mysqlserver.StatementLogging
-		return []Finding{fail(problem.Check, problem.Cause, problem.Remedy)}
-	}
-	if err != nil {
-		return []Finding{fail("privileges", err.Error(), "check that the table exists, and check the database log")}
-	}
-
-	if len(missing) > 0 {
-		grants := mysqlGrants(names, tables)
-		grants = append(grants, "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
-		remedy := "run as a user with GRANT OPTION: " + scriptWithOptionalGrants(ctx, db, grants)
-		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), remedy)}
-	}
-
-	return []Finding{pass("privileges")}
-}
-
-// mysqlPrivilegeTests are statements that need one privilege and change no row. Each format takes a table and a column.
-var mysqlPrivilegeTests = []struct{ privilege, format string }{
-	{privilege: "SELECT", format: "SELECT 1 FROM %[1]s WHERE false"},
-	{privilege: "INSERT", format: "INSERT IGNORE INTO %[1]s (%[2]s) SELECT 1 FROM DUAL WHERE false"},
-	{privilege: "UPDATE", format: withoutSafeUpdates + "UPDATE %[1]s SET %[2]s = 1 WHERE false LIMIT 1"},
-	{privilege: "DELETE", format: withoutSafeUpdates + "DELETE FROM %[1]s WHERE false LIMIT 1"},
-}
-
-// missingMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
-// the grants, because MySQL and MariaDB report role privileges differently.
-func missingMySQLPrivileges(
-	ctx context.Context, db *database.DB, tables []tableWithColumn,
-) (missing []string, err error) {
-	// try runs one statement, and adds the privilege to missing if the server denies it.
-	try := func(privilege, table, statement string) error {
-		tx, err := db.BeginTx(ctx, nil)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = tx.Rollback() }()
-
-		_, err = tx.ExecContext(ctx, statement)
-		if dberror.MySQLNumber(err) == mysqlTableDenied {
-			missing = append(missing, privilege+" on "+table)
-			return nil
-		}
-
-		return err
-	}
-
-	for _, table := range tables {
-		quoted := qualifiedMySQLName(db.Dialect.Names(), table.name)
-		for _, test := range mysqlPrivilegeTests {
-			if err := try(test.privilege, table.name, fmt.Sprintf(test.format, quoted, table.column)); err != nil {
-				return nil, fmt.Errorf("cannot test the privileges on %s (%w)", table.name, err)
-			}
-		}
-	}
-
-	return missing, nil
-}
-
-// qualifiedMySQLName returns table in backticks, prefixed with the schema if names has one. It escapes neither name.
-func qualifiedMySQLName(names dialect.Names, table string) string {
-	if names.Schema == "" {
-		return "`" + table + "`"
-	}
-	return "`" + names.Schema + "`.`" + table + "`"
 }

@@ -3,15 +3,12 @@ package check
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 // warn returns a finding that reports a problem without affecting the exit code.
@@ -39,8 +36,7 @@ func checkStartupWarnings(ctx context.Context, db *database.DB) []Finding {
 			durable = false
 		}
 
-		alreadyReported := w.Check == engine.Check || w.Check == rowsecurity.Check // by checkEngine and checkRowSecurity
-		if !alreadyReported {
+		if w.Check != engine.Check { // checkEngine has reported it
 			found = append(found, warn(w.Check, w.Cause, w.Remedy))
 		}
 	}
@@ -88,23 +84,6 @@ func checkRiskySettings(ctx context.Context, db *database.DB) (found []Finding) 
 	}
 
 	return found
-}
-
-// checkIndexes reports missing optional indexes. Services start without them, but some
-// statements slow down as the tables grow.
-func checkIndexes(ctx context.Context, db *database.DB) []Finding {
-	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
-	if err != nil {
-		return []Finding{fail("index", err.Error(), "check the database log")}
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-
-	const cause = "indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow"
-	remedy := "run watermill-inbox migrate up as the table owner; " +
-		"if another tool created the tables, run each of these statements separately: " + strings.Join(missing, "; ")
-	return []Finding{warn("index", cause, remedy)}
 }
 
 // checkPooler warns if a connection pooler shares prepared statements between clients. This program

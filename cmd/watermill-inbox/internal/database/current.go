@@ -4,19 +4,14 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
 // WithCurrentSchema is like [With], but first rejects tables of another schema version. Some statements would succeed
 // on those, and misread or damage their rows. The check needs only SELECT on the version table.
 func WithCurrentSchema(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error) error {
 	return With(ctx, app, func(ctx context.Context, db *DB) error {
-		queries, err := db.Dialect.Load("inbox.sql")
-		if err != nil {
-			return err
-		}
-
-		if err := backend.Of(db.UnitOfWork).CheckSchema(ctx, queries["version"], queries["version"]); err != nil {
+		if err := schema.CheckVersion(ctx, db.UnitOfWork); err != nil {
 			return err
 		}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -118,9 +119,10 @@ func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) err
 		return fmt.Errorf("interrupted: %w", err)
 	}
 
-	// The three tests recognize any error of a PostgreSQL server, a connection failure, and an error that the dialect
-	// knows, such as a missing table.
-	isDatabaseError := SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other
+	// The tests recognize any error of a PostgreSQL server, a missing privilege, a connection failure, and an error that
+	// the dialect knows, such as a missing table.
+	isDatabaseError := SQLState(err) != "" || dberror.IsPermissionDenied(err) ||
+		dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other
 	if isDatabaseError {
 		return fmt.Errorf("%w; to diagnose the problem, run: watermill-inbox check", err)
 	}
@@ -133,7 +135,7 @@ func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) err
 //
 // Row-level security can hide the row from the role. Callers use [DB.RowSecurity] to tell that from a missing table.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
-	_, err = db.Diagnostics("inbox.sql").RowWithoutTx(ctx, "version", nil, &v)
+	_, err = db.Diagnostics("schema.sql").RowWithoutTx(ctx, "version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {
 		return nil, nil
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 )
 
-// RowSecurity describes the row-level security that is active for the role on the library's tables. Its policies can
+// RowSecurity describes the row-level security that restricts the role on the library's tables. Its policies can
 // hide rows, so that a table looks empty. If the query fails, as it does without USAGE on the schema, the result is
 // empty. The error is dropped, because the callers' other queries report the missing privilege.
 func (db *DB) RowSecurity(ctx context.Context) rowsecurity.Finding {
