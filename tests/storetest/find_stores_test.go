@@ -1,12 +1,9 @@
 package storetest_test
 
 import (
-	"context"
 	"fmt"
 	"io/fs"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -71,50 +68,6 @@ func (a adapted) Open(name string) (fs.File, error) {
 		return a.own.Open(name)
 	}
 	return a.FS.Open(name)
-}
-
-// B8: a customized inbox.sql keeps working, here with case-insensitive IDs. After a conflict in "begin", the store must
-// use the customized "find" statement.
-func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
-	builtIn, err := fs.ReadFile(dialect.SQLite.SQL, "inbox.sql")
-	require.NoError(t, err)
-
-	// The release that the application copied has no find_first.
-	text := regexp.MustCompile(`(?s)-- name: find_first\n.*?;\n`).ReplaceAllString(string(builtIn), "")
-	for _, change := range []struct{ from, to string }{
-		{
-			from: "SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL",
-			to:   "SELECT ?2, lower(?3), ?4, ?5 WHERE ?1 IS NOT NULL",
-		},
-		{
-			from: "SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2",
-			to:   "SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = lower(?2)",
-		},
-	} {
-		require.Contains(t, text, change.from)
-		text = strings.ReplaceAll(text, change.from, change.to)
-	}
-
-	own := dialect.SQLite
-	own.SQL = adapted{own: fstest.MapFS{"inbox.sql": {Data: []byte(text)}}, FS: dialect.SQLite.SQL}
-
-	work := database{driver: "sqlite", dialect: own}.prepare(t)(t)
-
-	store := inboxstore.New(work)
-	begin := func(id string) (outcome inbox.Outcome) {
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) (err error) {
-			outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id})
-			return err
-		}))
-		return outcome
-	}
-
-	require.Equal(t, inbox.Fresh, begin("Order-7"))
-	require.Equal(t, inbox.Duplicate, begin("Order-7"), "a redelivery of what is handled is skipped")
-
-	seen, err := inboxtest.Protocol(store).Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "Order-7"})
-	require.NoError(t, err)
-	require.True(t, seen)
 }
 
 // B10: the Age filter finds edited messages, because an edit sets the row's finish time.

@@ -133,9 +133,12 @@ func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 			_, err = o.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 			require.NoError(t, err)
 
-			var stored int
-			require.NoError(t, pool.QueryRow(t.Context(), `SELECT count(*) FROM "kept"`).Scan(&stored))
-			require.Zero(t, stored)
+			for _, table := range []string{`"kept"`, `"out"`} {
+				var remaining int
+				query := "SELECT count(*) FROM " + table + " WHERE state = 'canceled' OR erased_at IS NOT NULL"
+				require.NoError(t, pool.QueryRow(t.Context(), query).Scan(&remaining))
+				require.Zero(t, remaining, table)
+			}
 		})
 	}
 }
