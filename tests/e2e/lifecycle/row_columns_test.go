@@ -76,7 +76,7 @@ func TestCanceledRowDeduplicatesUntilItsRecordIsPurged(t *testing.T) {
 
 			result := db.acceptOrder(t, "paid")
 
-			require.Equal(t, outboxstore.AlreadyEnqueued, result.Outcome)
+			require.Equal(t, inboxstore.AlreadyAccepted, result.Outcome)
 			require.False(t, result.Conflict)
 			require.Equal(t, "canceled", db.onlyRow(t).State)
 		})
@@ -88,7 +88,7 @@ func TestCanceledRowDeduplicatesUntilItsRecordIsPurged(t *testing.T) {
 
 			result := db.acceptOrder(t, "refunded")
 
-			require.Equal(t, outboxstore.Enqueued, result.Outcome)
+			require.Equal(t, inboxstore.Accepted, result.Outcome)
 			require.Equal(t, storedColumns{State: "accepted"}, db.onlyRow(t))
 		})
 
