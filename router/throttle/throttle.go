@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
@@ -202,14 +202,8 @@ func (s *subscriber) checkTables(ctx context.Context) error {
 		return errors.New("throttle: its tables or indexes are missing; run `watermill-inbox migrate throttle`, or call migrate.Throttle")
 	}
 
-	for _, table := range optional.ThrottleTables() {
-		err := table.Check(ctx, s.db.Work())
-		if errors.Is(err, errors.ErrUnsupported) {
-			return fmt.Errorf("throttle: cannot use its tables (%w); run `watermill-inbox migrate throttle`, and grant the privileges that `watermill-inbox check` prints", err)
-		}
-		if err != nil {
-			return fmt.Errorf("throttle: check the tables: %w", err)
-		}
+	if err := schema.Check(ctx, s.db.Work(), schema.Needs{Throttle: true}); err != nil {
+		return fmt.Errorf("throttle: cannot use its tables: %w", err)
 	}
 
 	return nil
