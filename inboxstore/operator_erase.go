@@ -70,8 +70,8 @@ const erasePageSize = 600
 // SQLite, the connection's lock timeout replaces LockWait. MySQL and MariaDB can also report a deadlock.
 //
 // Erase fails before it changes anything if the role lacks a privilege on a table that can hold the data, or
-// if PostgreSQL's row-level security restricts the role on one of the library's tables. A dry run needs only
-// the SELECT privilege.
+// if PostgreSQL's row-level security restricts the role on such a table. A dry run needs only the SELECT
+// privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	var noSources erasure.Sources
 	result, _, err := s.erase(ctx, e, noSources)
@@ -203,7 +203,12 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 // missing privilege would otherwise show only at the first message that needs it, after others were erased.
 func (r *eraser) checkAccess(ctx context.Context) error {
 	db := r.operator.db
-	if err := erasure.RequireAllRowsVisible(ctx, db.Work()); err != nil {
+	names := db.Work().Dialect().Names()
+	tables := []string{
+		names.Inbox, names.Stored, names.Failures,
+		names.Version + "_attempts", names.Stored + "_throttles", names.Stored + "_rates",
+	}
+	if err := erasure.RequireAllRowsVisible(ctx, db.Work(), tables...); err != nil {
 		return err
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -88,6 +89,14 @@ type forgetter struct {
 // meanwhile. A renamed consumer also skips the messages in its former name's inbox rows, so run checks both
 // directions: whether a running consumer needs these records, and whether this consumer uses another name's.
 func (f *forgetter) run(ctx context.Context) error {
+	// A policy could hide a record, a cancellation or the heartbeat of a running consumer.
+	work := f.operator.db.Work()
+	names := work.Dialect().Names()
+	tables := []string{names.Inbox, names.Stored, names.Failures, names.Version + "_pauses", names.Version + "_routers"}
+	if err := erasure.RequireAllRowsVisible(ctx, work, tables...); err != nil {
+		return err
+	}
+
 	renames, err := f.readRenames(ctx)
 	if err != nil {
 		return err

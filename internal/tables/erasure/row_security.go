@@ -8,11 +8,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// RequireAllRowsVisible fails if PostgreSQL's row-level security is active for the role on one of the library's
-// tables. A policy hides rows without an error, so an erasure would succeed and leave data behind. The stores call it
-// before an erasure or a dry run.
-func RequireAllRowsVisible(ctx context.Context, work *uow.UnitOfWork) error {
-	active, err := backend.Of(work).RowSecurity(ctx)
+// RequireAllRowsVisible fails if PostgreSQL's row-level security restricts the role on one of the named tables, or on
+// any of the library's if none is named. A policy hides rows without an error, so an erasure would succeed and leave
+// data behind.
+func RequireAllRowsVisible(ctx context.Context, work *uow.UnitOfWork, tables ...string) error {
+	active, err := backend.Of(work).RowSecurity(ctx, tables...)
 	if err != nil {
 		return err
 	}

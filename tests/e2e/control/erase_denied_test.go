@@ -142,6 +142,26 @@ func TestF5_EraseFailsUnderRowSecurity(t *testing.T) {
 	}
 
 	require.ElementsMatch(t, before, f.dumpAll())
+
+	f.exec("ALTER TABLE outbox_messages ENABLE ROW LEVEL SECURITY")
+	_, err := role.erase(inbox.Erasure{Tenant: f.tenant})
+	require.NoError(t, err, "the inbox's erasure does not use that table")
+}
+
+func TestF9_ForgetFailsUnderRowSecurity(t *testing.T) {
+	t.Parallel()
+
+	d := databases.Fresh(t, "postgres")
+	f := newInboxFixture(t, storesOf(d))
+	f.accept("canceled", "", 0)
+	f.cancel(t.Context(), "canceled", true, inbox.StateCanceled)
+	role := newErasingRole(f, d, "ALL TABLES IN SCHEMA public")
+	f.exec("ALTER TABLE inbox_stored ENABLE ROW LEVEL SECURITY")
+
+	_, err := forgetProcessed(t.Context(), storesOf(databases.Open(t, d.Engine, role.dsn)), f.consumer, nil)
+
+	require.ErrorContains(t, err, "inbox_stored DISABLE ROW LEVEL SECURITY")
+	require.Equal(t, inbox.Duplicate, f.redeliver("canceled"))
 }
 
 func TestEraseAfterTheThrottleTablesWereDropped(t *testing.T) {
