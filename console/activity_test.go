@@ -18,7 +18,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -80,10 +79,6 @@ func TestE10_MessagePageShowsAttempts(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `(?s)no exchange.*Attempt 1, .*same error as at the top`, b.get(t, "outbox/1", http.StatusOK))
 
-	require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 2))
-	for _, path := range []string{"", "inbox/1", "outbox/1"} {
-		require.Contains(t, b.get(t, path, http.StatusOK), "not available. Run <code>watermill-inbox migrate up</code>")
-	}
 }
 
 // BenchmarkActivity measures the uncached overview with 200 consumers that were active in every

@@ -2,7 +2,6 @@ package console_test
 
 import (
 	"fmt"
-	"html"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,10 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -141,7 +138,7 @@ func TestF3_ConsoleCancelsOnlyConfirmedMessages(t *testing.T) {
 func TestF3_ConsoleCancelContinuesAfterItsTimeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := slowly(t, func(query string) time.Duration {
-			if strings.Contains(query, `INTO "outbox_messages_marks"`) {
+			if strings.Contains(query, "SET state = 'canceled'") {
 				return 10 * time.Second
 			}
 			return 0
@@ -324,30 +321,4 @@ func TestE3_ControlsNeedTheirPermissions(t *testing.T) {
 		request.Header.Set("Sec-Fetch-Site", "cross-site")
 		b.ask(t, request, http.StatusForbidden)
 	}
-}
-
-func TestF7_ConsoleControlsWithoutTheMigration(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
-		b.tenantData(t, "acme")
-		require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 2))
-
-		for _, path := range []string{"", "inbox", "outbox?state=pending", "outbox/1", "erase"} {
-			require.NotContains(t, b.get(t, path, http.StatusOK), "/pause", path)
-		}
-
-		require.Contains(t, b.get(t, "", http.StatusOK), "Pausing is not available")
-		require.Zero(t, b.log.Count("error"), b.log)
-
-		for path, form := range controlRequests() {
-			require.Contains(t, html.UnescapeString(b.ask(t, b.form(t, path, form), http.StatusNotImplemented)), "watermill-inbox migrate up", path)
-		}
-
-		b.get(t, "", http.StatusOK) // caches the missing table
-		require.NoError(t, migrate.Up(t.Context(), b.db, dialect.SQLite))
-		time.Sleep(2 * time.Minute)
-		require.Contains(t, b.get(t, "", http.StatusOK), "inbox/pause?name=billing")
-
-		b.post(t, "inbox/pause", http.StatusOK, "name", "billing")
-	})
 }

@@ -175,17 +175,16 @@ func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
 	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	b.db.SetMaxOpenConns(1)
 	b.stage(t, "orders", "sent")
-	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'forwarded', finished_at = now();
-		DROP TABLE outbox_messages_marks, inbox_schema_attempts, inbox_schema_activity`)
-	require.NoError(t, err)
 
-	for path, want := range map[string]string{"outbox?state=published": `preview[^<]*>payload<`, "outbox/1": ">payload<", "find?id=sent": "orders", "": "Activity is not available"} {
-		b.mount(t) // a new console has not yet noticed the missing tables
-		for range 2 {
-			require.Regexp(t, want, b.get(t, path, http.StatusOK), path)
-		}
+	// The queries of these tables then fail for another reason than a missing table.
+	for _, table := range []string{"inbox_schema_attempts", "inbox_schema_activity"} {
+		_, err := b.db.Exec(fmt.Sprintf(`ALTER TABLE %[1]s RENAME TO %[1]s_real;
+			CREATE VIEW %[1]s AS SELECT * FROM %[1]s_real WHERE 1 / 0 = 0`, table))
+		require.NoError(t, err)
 	}
 
+	require.Contains(t, b.get(t, "outbox/1", http.StatusOK), ">payload<")
+	require.Contains(t, b.get(t, "", http.StatusOK), "The activity could not be read")
 	require.NotContains(t, b.log.String(), "aborted")
 }
 

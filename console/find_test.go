@@ -16,7 +16,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 // find returns the page that the search box opens for typed text.
@@ -242,26 +241,6 @@ func TestE13_SearchBoxSaysNothingFoundOnlyAfterACompleteSearch(t *testing.T) {
 		require.Equal(t, []string{"a"}, listedIDs(b.find(t, "Checkout-a")), "the correlation ID still matches")
 	})
 
-	t.Run("dialect without search.sql", func(t *testing.T) {
-		d := dialect.SQLite
-		d.SQL = withoutSearch{d.SQL}
-		b := newBench(t, d, "sqlite", sqliteFile(t))
-		b.dieWith(t, "a", "526")
-
-		page := b.find(t, "526")
-		require.Equal(t, "No message has this ID or idempotency key.", verdict(page))
-		require.Contains(t, page, "has no search.sql")
-	})
-
-	t.Run("keys without their index", func(t *testing.T) {
-		b := onSQLite(t)
-		require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 4))
-
-		page := b.find(t, "526")
-		require.Equal(t, "No match among the messages that could be searched.", verdict(page))
-		require.Contains(t, page, "covered up to 10,000 dead")
-	})
-
 	t.Run("another consumer", func(t *testing.T) {
 		b := onSQLite(t)
 		b.dieWith(t, "a", "526")
@@ -330,8 +309,6 @@ func TestE9_SearchByIDOnlyLooksTheIDUp(t *testing.T) {
 	b := onSQLite(t)
 	b.dieWith(t, "a", "526")
 	get, roundTrips, _ := countedPage(t, b.db, dialect.SQLite)
-	get("/find?id=a") // checks once for the optional tables
-	roundTrips.Store(0)
 
 	get("/find?id=a")
 

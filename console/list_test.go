@@ -105,13 +105,3 @@ func TestE4_ListSurvivesAPanicInPayload(t *testing.T) {
 		require.NotContains(t, b.log.String(), "secret")
 	})
 }
-
-func TestF7_OldDialectListsWithoutPreviewsAndMarks(t *testing.T) {
-	b := onOldDialect(t)
-	b.stage(t, "orders", "m")
-	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'forwarded', finished_at = due_at`)
-	require.NoError(t, err)
-	require.Equal(t, []string{"m"}, b.listed(t, "outbox?state=published"))
-	require.NotContains(t, b.get(t, "outbox?state=published", http.StatusOK), "preview")
-	require.Empty(t, b.log.String())
-}

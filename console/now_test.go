@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -62,7 +61,7 @@ func (b *bench) keyed(t *testing.T) {
 }
 
 // A pending message behind 10,000 scheduled messages with an ordering key must not result in a count
-// of 0 or an empty list. Without migration 5, the list warns that it may be incomplete.
+// of 0 or an empty list.
 func TestE1_MoreThanTenThousandWithOrderingKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock keeps the page's timeout from expiring
 		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
@@ -72,10 +71,6 @@ func TestE1_MoreThanTenThousandWithOrderingKeys(t *testing.T) {
 		for _, query := range []string{"", "&topic=refunds"} {
 			require.NotContains(t, b.get(t, "inbox?state=pending"+query, http.StatusOK), "No message ", "m-10000 waits")
 		}
-
-		require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 4))
-		b.mount(t) // a new console has not cached the indexes
-		require.Contains(t, b.get(t, "inbox?state=pending", http.StatusOK), "It covers only the first 10,000")
 	})
 }
 

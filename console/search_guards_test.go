@@ -2,15 +2,12 @@ package console_test
 
 import (
 	"fmt"
-	"io/fs"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
 // requireRejected checks that a list and an action both reject a filter, and that no message changes.
@@ -28,25 +25,6 @@ func TestE13_InvalidSearchChangesNothing(t *testing.T) {
 	b.requireRejected(t, "metadata=526", "KEY=VALUE")
 	b.requireRejected(t, "payload=&payload=527", "at most once")
 	b.requireRejected(t, "payload="+strings.Repeat("x", 1025), "at most 1024")
-}
-
-// withoutSearch hides a dialect's search.sql.
-type withoutSearch struct{ fs.FS }
-
-func (w withoutSearch) Open(name string) (fs.File, error) {
-	if name == "search.sql" {
-		return nil, fs.ErrNotExist
-	}
-	return w.FS.Open(name)
-}
-
-func TestE13_ConsoleWorksWithoutTheSearchStatements(t *testing.T) {
-	d := dialect.SQLite
-	d.SQL = withoutSearch{d.SQL}
-	b := newBench(t, d, "sqlite", sqliteFile(t))
-	b.die(t, "billing", "526", "no rate")
-	require.Equal(t, []string{"526"}, listedIDs(b.get(t, "inbox", http.StatusOK)))
-	b.requireRejected(t, "payload=526", "has no search.sql")
 }
 
 func TestE13_ReplaySkipsAMatchThatDiedAfterTheConfirmation(t *testing.T) {

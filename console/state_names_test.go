@@ -59,16 +59,6 @@ func TestBlockedAndPausedMessagesAreLabeled(t *testing.T) {
 	})
 }
 
-func TestStatesWithoutThePauseTable(t *testing.T) {
-	onEach(t, func(t *testing.T, b *bench) {
-		b.accept(t, "m", time.Time{})
-		_, err := b.db.Exec("DROP TABLE inbox_schema_pauses")
-		require.NoError(t, err)
-		require.Equal(t, []string{"m"}, b.listed(t, "inbox?state=pending"))
-		require.Equal(t, []string{"pending"}, matches(stateLabel, b.get(t, "find?id=m", http.StatusOK)))
-	})
-}
-
 func TestGivenUpMessageIsNotDescribedAsBlocked(t *testing.T) {
 	b := onSQLite(t)
 	b.postpone(t, "m", time.Hour)

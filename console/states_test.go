@@ -13,8 +13,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
@@ -22,28 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// onEachDialect runs a test on every database, and with a dialect copied from the release of row format 1.
-func onEachDialect(t *testing.T, test func(*testing.T, *bench)) {
-	onEach(t, test)
-	t.Run("20a0752", func(t *testing.T) { test(t, onOldDialect(t)) })
-}
-
-func onOldDialect(t *testing.T) *bench {
-	b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
-	d := dialect.SQLite
-	d.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
-	work := uow.New(uow.SQL(b.db), d)
-	b.inbox = inboxstore.New(work)
-	b.outbox = outboxstore.New(work)
-	b.cfg.Inbox = b.inbox
-	b.cfg.Outbox = b.outbox
-	b.serve(t)
-
-	return b
-}
 
 // accept stores a message in the durable inbox of billing.
 func (b *bench) accept(t *testing.T, id string, due time.Time) {
@@ -155,7 +132,7 @@ func TestE1_RetryingCountMatchesTheList(t *testing.T) {
 
 // E1: lists, counts and badges tell scheduled and retrying messages apart.
 func TestE1_StateNames(t *testing.T) {
-	onEachDialect(t, func(t *testing.T, b *bench) {
+	onEach(t, func(t *testing.T, b *bench) {
 		b.unfinished(t)
 
 		for path, want := range map[string][]string{
@@ -242,18 +219,17 @@ func TestE1_RetryingPages(t *testing.T) {
 
 // E1: a count that stops at its limit is marked as incomplete, because the rows beyond it can be in either state.
 func TestE1_ScheduledCountBeyondTheLimit(t *testing.T) {
-	for _, b := range []*bench{onSQLite(t), onOldDialect(t)} {
-		_, err := b.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 1100)
+	b := onSQLite(t)
+	_, err := b.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 1100)
 			INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, rejections, due_at)
 			SELECT 'billing', 'orders', 'm-' || i, x'7b7d', '{}', i = 0, (unixepoch() + 3600 + i) * 1000000 FROM n`)
-		require.NoError(t, err)
-		require.Equal(t, map[string]string{"billing scheduled": "999+", "billing retrying": "1+"}, b.counts(t))
-	}
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"billing scheduled": "999+", "billing retrying": "1+"}, b.counts(t))
 }
 
 // E2: an action on all matching messages applies only to the state of the list that offers it.
 func TestE2_ActionsKeepToTheirState(t *testing.T) {
-	onEachDialect(t, func(t *testing.T, b *bench) {
+	onEach(t, func(t *testing.T, b *bench) {
 		run := func(list, label string) string {
 			link := matches(`href="\./(confirm[^"]+)">`+label+`: all matching`, b.get(t, list, http.StatusOK))
 			require.Len(t, link, 1)
@@ -279,7 +255,7 @@ func TestE2_ActionsKeepToTheirState(t *testing.T) {
 
 // E2: an action reports the actual state of each message that it does not change.
 func TestE2_UnchangedMessagesReportTheirState(t *testing.T) {
-	onEachDialect(t, func(t *testing.T, b *bench) {
+	onEach(t, func(t *testing.T, b *bench) {
 		b.unfinished(t)
 		for _, id := range []string{"dead", "processed"} {
 			b.die(t, "billing", id, "no rate")

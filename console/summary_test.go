@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 // textBetween returns the text of page between two tags.
@@ -51,9 +50,6 @@ func TestE11_OverviewSummary(t *testing.T) {
 	require.Equal(t, "No live process seen for 1 consumer; last heartbeat 1 h ago killed 1 dead message previous-release Backlog up to 2 h old outbox "+
 		"1 retrying message billing 1 pause paused The purge is 3 h behind Process unknown for 2 consumers previous-release, rolled-back", summaryText(page))
 	require.Regexp(t, `killed not seen .* previous-release unknown .* Outbox .* billing 1 live .* paused .* idle 1 live .* rolled-back unknown`, consumersText(page))
-
-	require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 5))
-	require.Regexp(t, `^1 dead message .* heartbeats need migration 6`, summaryText(uncached()))
 }
 
 func TestE11_TimeoutDoesNotLookHealthy(t *testing.T) {

@@ -57,18 +57,17 @@ func TestE1_TimeRangeFormats(t *testing.T) {
 }
 
 func TestE1_TimeRangeSpansPages(t *testing.T) {
-	for _, b := range []*bench{onSQLite(t), onOldDialect(t)} {
-		b.many(t, 300)
-		_, err := b.db.Exec(`UPDATE inbox_stored SET finished_at = (unixepoch('2020-01-01') + seq * 60) * 1000000`)
-		require.NoError(t, err)
+	b := onSQLite(t)
+	b.many(t, 300)
+	_, err := b.db.Exec(`UPDATE inbox_stored SET finished_at = (unixepoch('2020-01-01') + seq * 60) * 1000000`)
+	require.NoError(t, err)
 
-		var want []string
-		for i := 180; i >= 60; i-- {
-			want = append(want, fmt.Sprint("m-", i))
-		}
-
-		require.Equal(t, want, b.listed(t, "inbox?from=2020-01-01T01:00&to=2020-01-01T03:00"))
+	var want []string
+	for i := 180; i >= 60; i-- {
+		want = append(want, fmt.Sprint("m-", i))
 	}
+
+	require.Equal(t, want, b.listed(t, "inbox?from=2020-01-01T01:00&to=2020-01-01T03:00"))
 }
 
 func TestE2_TimeRangeIsFrozenAtConfirmation(t *testing.T) {

@@ -36,7 +36,6 @@ func TestE10_ShowListsAttempts(t *testing.T) {
 
 	e.exec(t, "DROP TABLE inbox_schema_attempts")
 	for _, box := range []string{"inbox", "outbox"} {
-		require.NotContains(t, e.json(t, box, "show", "1"), "attempt_errors")
-		require.Empty(t, e.run(t, box, "show", "1").stderr)
+		e.expect(t, box+" show 1", exitFailed, "inbox_schema_attempts", "watermill-inbox check")
 	}
 }

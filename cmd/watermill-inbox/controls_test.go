@@ -47,7 +47,7 @@ func TestF1_F2_PauseAndResume(t *testing.T) {
 
 	e.expect(t, "inbox pause shop/billing", exitUsage, "--yes is required")
 	require.NotContains(t, e.json(t, "stats"), "pauses")
-	r := e.expect(t, "inbox pause shop/billing --reason outage -y", exitOK, "within 5 seconds", "earlier releases",
+	r := e.expect(t, "inbox pause shop/billing --reason outage -y", exitOK, "within 5 seconds",
 		`audit: user="alice" action="inbox pause" target="shop/billing" count=1`)
 	require.NotContains(t, r.stderr, "WARNING")
 	e.expect(t, "inbox pause shop/billing --reason other -y", exitOK, "already paused", "outage", "count=0")
@@ -179,29 +179,4 @@ func TestF5_Erase(t *testing.T) {
 	e.exec(t, `DROP TRIGGER broken`)
 	e.expect(t, "erase --tenant acme -y", exitOK, "outbox: erased 2 messages")
 	require.Equal(t, []any{0.0, 0.0}, remaining())
-}
-
-func TestF7_CommandsWithoutMigration3(t *testing.T) {
-	e := migrated(t)
-	e.schedule(t, "billing", "a", "b")
-	e.expect(t, "inbox cancel --id b -y", exitOK)
-	require.Regexp(t, `ok +operator controls`, e.ok(t, "check"))
-
-	e.expect(t, "migrate down --to 3 -y", exitOK)
-	e.expect(t, "check", exitOK, "WARN", "migration 4 is not applied", "migrate up")
-	e.expect(t, "migrate down --to 2 -y", exitOK, "ends all pauses", "marks of canceled and erased messages are lost")
-
-	for _, line := range []string{"inbox pause billing", "outbox resume billing", "inbox cancel 1", "outbox reschedule 1 --in 1h", "erase --id a"} {
-		e.expect(t, line+" -y", exitFailed, "watermill-inbox migrate up")
-	}
-
-	for _, line := range []string{"stats", "find a", "outbox list", "outbox show 1", "outbox show 1 --raw", "inbox list"} {
-		require.Empty(t, e.expect(t, line, exitOK).stderr)
-	}
-
-	e.expect(t, "inbox show 2", exitFailed, "Message 2 is processed")
-	e.expect(t, "check", exitOK, "WARN", "migration 3 is not applied", "migrate up")
-	require.NotContains(t, e.expect(t, "migrate up", exitOK).stderr, "WARNING")
-
-	e.expect(t, "inbox pause billing -y", exitOK)
 }

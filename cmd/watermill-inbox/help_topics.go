@@ -89,8 +89,8 @@ prompt.
 Commands that select messages by number or filter change at most 1,000 per transaction. If such a
 command is interrupted, the committed changes remain; run it again to change the rest.
 
-pause, resume, cancel, reschedule, erase and republish need migration 3 and privileges on its
-tables. Otherwise they fail with exit code 1, and "check" prints the remedy.
+If the tables have another schema version, or a table or privilege is missing, a command fails with
+exit code 1, and "check" prints the remedy.
 
 Each change of messages, pauses or the schema writes an audit line to standard error. "user" is the
 operating system's user. If a bulk change stops early, "count" is the number of changes so far.

@@ -102,6 +102,7 @@ func TestF8_RepublishSelectsByTime(t *testing.T) {
 	e.exec(t, `UPDATE outbox_messages SET state = 'forwarded', attempt = 1, finished_at = due_at - (seq = 2) * 7200000000 WHERE seq > 1`)
 	e.ok(t, "outbox", "edit", "1", "--metadata", "k=v", "--by", "alice", "--yes")
 	e.ok(t, "erase", "--id", "orders-2", "--yes")
+	e.exec(t, `UPDATE outbox_messages SET state = 'canceled' WHERE seq = 100`)
 	republish := func(args string) result { return e.run(t, strings.Fields("outbox republish --yes "+args)...) }
 
 	for _, args := range []string{"", "--topic orders", "4 --since 1h", "4 --topic orders", "--since 0", "--since soon", "--since 1h --topic=", "--since 2020-01-01T10:00"} {
@@ -109,15 +110,10 @@ func TestF8_RepublishSelectsByTime(t *testing.T) {
 	}
 	require.Contains(t, republish("3").stderr, "Message 3 is published, but its data was erased")
 	require.Contains(t, republish("--since 1h --topic other").stdout, "0 of 0")
-	require.Contains(t, republish("--since 1h").stdout, "1001 of 1001")
+	require.Contains(t, republish("--since 1h").stdout, "1000 of 1000")
 	require.Regexp(t, `orders-3 .*\n.*orders-4 .*\n.*orders-5 `, e.ok(t, "outbox", "list", "--state", "pending", "--limit", "3"))
 	require.Equal(t, []string{"2", "3"}, seqs(e.json(t, "outbox", "list", "--state", "published")))
 	require.Contains(t, republish("--since 2020-01-01T10:00:00Z --topic orders").stdout, "1 of 1")
-
-	e.exec(t, "DROP TABLE outbox_messages_marks")
-	r := republish("3")
-	require.Equal(t, exitFailed, r.code)
-	require.Contains(t, r.stderr, "migrate up")
 }
 
 func TestInboxListOfARareStateSkipsProcessedRows(t *testing.T) {

@@ -32,10 +32,20 @@ func TestF1_F2_PauseForADuration(t *testing.T) {
 	}
 }
 
-func TestF7_PauseForADurationNamesItsMigration(t *testing.T) {
+// Services read the pauses as the command does. A pause that stats hides, and that resume cannot find, therefore stops
+// nothing, even while its row remains.
+func TestF1_F2_EndedPauseNeedsNoResume(t *testing.T) {
 	e := migrated(t)
-	e.expect(t, "migrate down --to 9 -y", exitOK)
+	e.schedule(t, "billing", "a")
+	e.exec(t, `UPDATE inbox_stored SET due_at = 1`)
+	e.expect(t, "inbox pause billing -y --for 30m", exitOK)
+	require.Len(t, seqs(e.json(t, "inbox", "list", "--state", "paused")), 1)
 
-	e.expect(t, "inbox pause billing -y --for 30m", exitFailed, "migration 10", "migrate up")
-	e.expect(t, "inbox pause billing -y", exitOK, "count=1")
+	e.exec(t, `UPDATE inbox_schema_pauses SET paused_at = paused_at - 3600000000, ends_at = ends_at - 3600000000`)
+
+	require.NotContains(t, e.json(t, "stats"), "pauses")
+	require.Len(t, seqs(e.json(t, "inbox", "list", "--state", "pending")), 1)
+	e.expect(t, "inbox resume billing -y", exitFailed, "there is no pause")
+	e.expect(t, "inbox pause billing -y --for 10m", exitOK, "count=1")
+	e.expect(t, "inbox resume billing -y", exitOK, "count=1")
 }

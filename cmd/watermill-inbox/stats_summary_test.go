@@ -27,21 +27,12 @@ func TestE11_StatsPrintsTheSummary(t *testing.T) {
 	require.Equal(t, []any{map[string]any{
 		"kind": "no_live_process", "text": "No live process seen for 1 consumer; last heartbeat 1 h ago", "consumers": []any{"billing"},
 	}}, e.json(t, "stats", "--consumer", "billing")["summary"])
-
-	e.expect(t, "migrate down --to 7 -y", exitOK)
-	e.expect(t, "check", exitOK, "WARN", "migration 8 is not applied", "migrate up")
-	e.expect(t, "migrate down --to 6 -y", exitOK)
-	e.expect(t, "check", exitOK, "WARN", "migration 7 is not applied", "migrate up")
-	e.expect(t, "migrate down --to 5 -y", exitOK)
-	e.expect(t, "stats", exitOK, "1 retrying message", "heartbeats need migration 6")
-	e.expect(t, "check", exitOK, "WARN", "migration 6 is not applied", "migrate up")
 }
 
 func TestE11_StatsReportsMissingInformation(t *testing.T) {
 	for name, c := range map[string]struct{ sql, command, want string }{
-		"no router":          {`DELETE FROM inbox_schema_routers`, "stats", "no router has written a heartbeat"},
-		"unknown consumer":   {`SELECT 1`, "stats --consumer biling", "Process unknown for 1 consumer: biling"},
-		"unavailable pauses": {`DROP TABLE inbox_schema_pauses`, "stats", "Pauses unknown"},
+		"no router":        {`DELETE FROM inbox_schema_routers`, "stats", "no router has written a heartbeat"},
+		"unknown consumer": {`SELECT 1`, "stats --consumer biling", "Process unknown for 1 consumer: biling"},
 		"hidden failure": {`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 10001)
 			INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at)
 			SELECT iif(i = 0, 'billing', 'mailing'), i, 'orders', 1, 'no server', i, i FROM n`, "stats --consumer billing", "too many failed messages"},

@@ -29,8 +29,8 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		got := versionFromBuildInfo(c.info)
 		c.want.Go = got.Go
 		c.want.Platform = got.Platform
-		c.want.Tables = 1
-		c.want.Migrations = map[string]int{"mysql": 10, "postgres": 10, "sqlite3": 10}
+		c.want.Tables = 2
+		c.want.Migrations = map[string]int{"mysql": 11, "postgres": 11, "sqlite3": 11}
 		require.Equal(t, c.want, got, name)
 	}
 }
@@ -42,9 +42,9 @@ func TestVersionNeedsNoSettings(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_CONFIG": file}
 	text := e.ok(t, "version")
 	require.Regexp(t, `(?m)^version: +\S+`, text)
-	require.Regexp(t, `(?m)^required schema: +version 1$`, text)
+	require.Regexp(t, `(?m)^required schema: +version 2$`, text)
 	require.Equal(t, text, e.ok(t, "--version"))
-	require.EqualValues(t, 1, e.json(t, "version")["tables"])
+	require.EqualValues(t, 2, e.json(t, "version")["tables"])
 	require.Equal(t, e.json(t, "version"), e.json(t, "--version"))
 	require.Equal(t, exitUsage, e.run(t, "stats").code)
 	require.Equal(t, exitUsage, e.run(t, "version", "extra").code)

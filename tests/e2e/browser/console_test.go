@@ -73,8 +73,8 @@ func newSite(t *testing.T) *site {
 	}))
 
 	_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'timeout');
-		INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, finished_at) VALUES (9000, 'billing', 'orders', 'timeout', x'', '{}', 'processed', 1);
-		INSERT INTO inbox_stored_marks (seq, canceled_at, erased_at) VALUES (9000, 1, 1)`)
+		INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, finished_at, erased_at)
+		VALUES (9000, 'billing', 'orders', 'timeout', x'', '{}', 'canceled', 1, 1)`)
 	require.NoError(t, err)
 
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Timeout: patience, Access: func(*http.Request) console.Access {

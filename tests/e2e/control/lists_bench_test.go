@@ -116,7 +116,7 @@ func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (state
 			add(`INSERT INTO outbox_messages_ids SELECT CONCAT('iorders', 0x00, %s), %d + i FROM %s`, id, k*n, series)
 		}
 		if kind.state == "processed" || kind.state == "forwarded" {
-			add(`INSERT INTO %s_marks (seq, canceled_at) SELECT %d + i, %s FROM %s WHERE i %% 10 = 0`, table, k*n, past, series)
+			add(`UPDATE %s SET state = 'canceled' WHERE seq > %d AND seq %% 10 = 0`, table, k*n)
 		}
 
 		switch kind.id {

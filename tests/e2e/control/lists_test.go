@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,8 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/console"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -143,60 +142,49 @@ func TestF3_F5_ConsoleLabelsCanceledAndErasedMessages(t *testing.T) {
 	})
 }
 
-// The number of a deleted row can be reused before the purge deletes its mark.
-func TestF3_F5_ConsoleIgnoresTheMarksOfDeletedRows(t *testing.T) {
+func TestF3_ConsolePagesThroughFinishedAndCanceledMessagesTogether(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		listsStore(t, s, "older", "{}", time.Now().Add(-time.Hour))
-		listsStore(t, s, "empty", "", time.Time{})
+		var want []string
+		start := time.Now().Add(-time.Hour)
+		for i := range 60 {
+			id := fmt.Sprintf("m%02d", i)
+			listsStore(t, s, id, "needle", start.Add(time.Duration(i/4)*time.Second)) // some times are equal
+			want = append(want, id)
+		}
 		listsFinishAll(t, s)
 
+		for i := 0; i < len(want); i += 3 {
+			for _, table := range []string{"inbox_stored", "outbox_messages"} {
+				listsExec(t, s, `UPDATE `+table+` SET state = 'canceled' WHERE message_id = '`+want[i]+`'`)
+			}
+			want[i] += " canceled"
+		}
+		slices.Reverse(want)
+
 		site := newListsSite(t, s, nil)
-		for table, path := range map[string]string{"inbox_stored": "inbox?state=processed", "outbox_messages": "outbox?state=published"} {
-			listsExec(t, s, `UPDATE `+table+` SET metadata = '{}', source = 'shop'`, fmt.Sprintf(`INSERT INTO %[1]s_marks (seq, canceled_at, erased_at)
-				SELECT o.seq, older.due_at, older.due_at FROM %[1]s AS o, %[1]s AS older WHERE o.message_id = 'empty' AND older.message_id = 'older'`, table))
-			require.ElementsMatch(t, []string{"older", "empty"}, site.find(t, path, listsLabels), path)
+		for _, path := range []string{"outbox?state=published", "inbox?state=processed&payload=needle"} {
+			next := site.find(t, path, `rel="next" href="\./([^"]+)"`)
+			require.NotEmpty(t, next, path)
+			require.Equal(t, want, append(site.find(t, path, listsLabels), site.find(t, next[0], listsLabels)...), path)
+		}
+
+		for _, path := range []string{"inbox?state=dead", "outbox?state=dead"} {
+			require.Empty(t, site.find(t, path, listsLabels), path)
 		}
 	})
 }
 
-func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
+func TestF3_ConsoleLabelsAStrippedMessage(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		listsStore(t, s, "m", "needle", time.Now().Add(-time.Hour))
+		listsFinishAll(t, s)
+		listsExec(t, s, `UPDATE inbox_stored SET state = 'canceled', stripped = true, payload = '', metadata = '{}'`)
 
-			d := unmigrated(t, engine)
-			s := storesOf(d)
-			log := testlog.New()
-			listsStore(t, s, "a", "{}", time.Time{})
-			listsFinishAll(t, s)
-
-			site := newListsSite(t, s, func(cfg *console.Config) { cfg.Logger = log })
-			for _, path := range []string{"inbox?state=processed", "outbox?state=published", "outbox?state=published"} {
-				require.Equal(t, []string{"a"}, site.find(t, path, listsLabels))
-			}
-
-			require.Empty(t, log.String())
-
-			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-			listsExec(t, s, `INSERT INTO outbox_messages_marks (seq, canceled_at) SELECT seq, due_at FROM outbox_messages`)
-			require.Equal(t, []string{"a canceled"}, site.find(t, "outbox?state=published", listsLabels))
-		})
-	}
-}
-
-func TestF7_ConsoleIgnoresTheMarksOfAnotherSchema(t *testing.T) {
-	t.Parallel()
-
-	d := databases.Fresh(t, "postgres")
-	d.SetMaxOpenConns(1)
-	s := storesOf(d)
-	listsStore(t, s, "a", "{}", time.Time{})
-	listsFinishAll(t, s)
-
-	// Temporary tables come first in the search path.
-	listsExec(t, s, `INSERT INTO outbox_messages_marks (seq, canceled_at) SELECT seq, due_at FROM outbox_messages`,
-		`CREATE TEMPORARY TABLE outbox_messages AS TABLE outbox_messages`)
-	require.Equal(t, []string{"a"}, newListsSite(t, s, nil).find(t, "outbox?state=published", listsLabels))
+		site := newListsSite(t, s, nil)
+		require.Equal(t, []string{"m canceled"}, site.find(t, "inbox?state=processed", listsLabels))
+		require.Equal(t, []string{"m canceled"}, site.find(t, "inbox?state=any", listsLabels))
+		require.Empty(t, site.find(t, "inbox?state=any", `(1 h ago)`), "a stripped row has no time")
+	})
 }
 
 func TestE4_ListsPreviewPayloads(t *testing.T) {

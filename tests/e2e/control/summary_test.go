@@ -24,7 +24,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -142,10 +141,7 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 					return len(groups(outboxstore.Filter{}))
 				})
 				require.Empty(t, summaryItems(t, s, summary.PublishFailing))
-
-				_, err := store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour})
-				require.NoError(t, err)
-				require.Zero(t, outboxCount(t, s.db, "outbox_messages_errors"))
+				require.Zero(t, outboxCount(t, s.db, "outbox_messages WHERE outage_error IS NOT NULL"))
 			})
 		})
 	}
@@ -171,7 +167,7 @@ func TestE11_PublishErrorsFollowTheirMessages(t *testing.T) {
 
 		_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "erased"})
 		require.NoError(t, err)
-		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages_errors"), "an error can contain personal data")
+		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages WHERE outage_error IS NOT NULL"), "an error can contain personal data")
 
 		fail(outboxstore.Rejected(errors.New("too large")))
 		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{})
@@ -206,12 +202,7 @@ func TestE11_PauseIsNotABacklog(t *testing.T) {
 			_, err = s.outbox.Pause(t.Context(), inbox.Pause{Name: "reports.*"})
 			require.NoError(t, err)
 
-			for i, key := range []string{"", "other", "", "other"} {
-				if i == 2 { // without the indexes
-					require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 4))
-					s = storesOf(d)
-				}
-
+			for i, key := range []string{"", "other"} {
 				require.Empty(t, summaryItems(t, s, summary.OldBacklog), i)
 				require.NotContains(t, summaryPage(t, s, "/"), " alert", i)
 
@@ -237,7 +228,7 @@ func TestE11_StoppedForwarderIsReported(t *testing.T) {
 			return len(items) > 0 && items[len(items)-1].Outbox
 		}
 		expire := func() { historyAge(t, s, "inbox_schema_routers", 1, "seen_at") }
-		beat("earlier", "legacy", nil)
+		beat("other", "mailing", &activity.Report{})
 		expire()
 		require.False(t, stopped(), "no forwarder has ever reported")
 
@@ -247,14 +238,8 @@ func TestE11_StoppedForwarderIsReported(t *testing.T) {
 		beat("api", "shop", &activity.Report{})
 		require.True(t, stopped(), "a router without a forwarder does not replace it")
 
-		beat("earlier", "legacy", nil)
-		require.False(t, stopped(), "an earlier release may be forwarding")
-		expire()
-		require.True(t, stopped())
-
 		beat("restarted", "shop", &activity.Report{Forwards: true})
 		require.False(t, stopped())
-		require.Equal(t, 1, outboxCount(t, s.db, "inbox_schema_reports"), "obsolete reports are deleted")
 		expire()
 		require.True(t, stopped())
 
@@ -337,43 +322,5 @@ func TestE11_TimeoutsBeforeTheHandlerAreReported(t *testing.T) {
 		slow.Store(0)
 		time.Sleep(time.Minute)
 		require.Empty(t, summaryItems(t, s, summary.TimingOut))
-	})
-}
-
-func TestE11_SummaryAdmitsThatMigration8IsMissing(t *testing.T) {
-	t.Parallel()
-	d := databases.Fresh(t, "sqlite")
-	require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 7))
-	items, err := summaryConsole(t, storesOf(d)).Summary(t.Context(), nil)
-	require.NoError(t, err)
-	require.Equal(t, summary.Incomplete, items[0].Kind)
-	require.Contains(t, items[0].Text, "migration 8")
-}
-
-// Discarding a row leaves its publish error under a number that no message has.
-func TestF5_EraseDeletesThePublishErrorOfADiscardedMessage(t *testing.T) {
-	onSQL(t, func(t *testing.T, s stores) {
-		store := outboxstore.New(s.work)
-		fail := func(err error) {
-			historyAge(t, s, "outbox_messages", 1, "due_at")
-			_, _ = summaryForwarder(t, s, func() error { return err }).RunOnce(t.Context())
-		}
-
-		summaryAppend(t, s, "orders", "m", "")
-		fail(errors.New("no mailbox for ann@example.com"))
-
-		for range 6 {
-			fail(outboxstore.Rejected(errors.New("rejected")))
-		}
-
-		var seq int64
-		require.NoError(t, s.db.QueryRow(`SELECT seq FROM outbox_messages WHERE state = 'dead'`).Scan(&seq))
-		_, err := store.Discard(t.Context(), seq)
-		require.NoError(t, err)
-		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages_errors"))
-
-		_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "m"})
-		require.NoError(t, err)
-		require.Zero(t, outboxCount(t, s.db, "outbox_messages_errors"))
 	})
 }
