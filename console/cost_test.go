@@ -125,7 +125,7 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 				}
 			}
 
-			// These lists also read previews and marks.
+			// These lists also read previews.
 			insert("inbox", 2, "dead", on.now, on.now)
 			insert("outbox", 2, "forwarded", on.now, on.now)
 			leaveOpen("/", "/failures", "/failures?from=1h", "/inbox", "/outbox?state=published", "/outbox?state=pending", "/inbox/1", "/find?id=dead1")

@@ -20,16 +20,13 @@ const maxGroupedRows = 2_000
 // A listed row has only the time of its last failure. A group's first failure is therefore the earliest of those
 // times, although a message may have failed before.
 func (c *console) readFailuresInRange(ctx context.Context, f filter) (found failureGroups, err error) {
-	// The inbox's retrying messages come from its failure records, the rows in the table of failed deliveries. Those
-	// of the outbox are pending rows that have failed, and take two scans: before and after their due time. Outbox
+	// The inbox's retrying messages come from its failure records, the rows in the table of failed deliveries. Outbox
 	// messages have no consumer, so a filter by consumer excludes them.
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.inbox {
 			found.inbox, err = c.groupFailuresOfScans(ctx, b, f, (*console).scanFailureRecords)
 		} else if f.Consumer == "" {
-			inBackoff := scanStoredRetries("pending", notYetDue)
-			due := scanStoredRetries("pending", alreadyDue)
-			found.outbox, err = c.groupFailuresOfScans(ctx, b, f, inBackoff, due)
+			found.outbox, err = c.groupOutboxFailures(ctx, f)
 		}
 		return err
 	})
@@ -37,16 +34,21 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 		return failureGroups{}, err
 	}
 
-	// The scans miss outbox messages whose publish errors did not count as attempts, as during a broker outage,
-	// because those errors are in a separate table.
-	if c.outbox != nil && f.Consumer == "" {
-		found.outbox, err = c.withPublishErrors(ctx, found.outbox, f, maxGroupedRows)
-		if err != nil {
-			return failureGroups{}, err
-		}
+	return found, nil
+}
+
+// groupOutboxFailures returns the outbox's groups for readFailuresInRange. Its retrying messages are pending rows that
+// have failed, and take two scans: before and after their due time.
+func (c *console) groupOutboxFailures(ctx context.Context, f filter) (inbox.Failures, error) {
+	inBackoff := scanStoredRetries("pending", notYetDue)
+	due := scanStoredRetries("pending", alreadyDue)
+	found, err := c.groupFailuresOfScans(ctx, c.outbox, f, inBackoff, due)
+	if err != nil {
+		return found, err
 	}
 
-	return found, nil
+	// The scans miss the messages whose publish errors did not count as attempts, as during a broker outage.
+	return c.withPublishErrors(ctx, found, f, maxGroupedRows)
 }
 
 // groupFailuresOfScans groups the dead messages of b, and the retrying messages that the given scans find. Each scan

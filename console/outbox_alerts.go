@@ -153,6 +153,6 @@ func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f
 		return inTopic && !f.timeRange.startsAfter(failure.Last) && !f.timeRange.endsBefore(failure.Last)
 	}
 
-	// Detach keeps the query out of any transaction of the application that ctx carries.
-	return c.outboxAlerts.publishErrors.AddTo(uow.Detach(ctx), found, limit, selects)
+	// The query stays out of any transaction of the application, but can share the page's.
+	return c.outboxAlerts.publishErrors.AddTo(c.outbox.statements.DetachUnlessShared(ctx), found, limit, selects)
 }
