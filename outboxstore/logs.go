@@ -139,13 +139,6 @@ var (
 		Message: "Outbox topic is resumed",
 		Detail:  "The topic's messages are published again, unless another pause matches it.",
 	}
-	// Outbox only.
-	logPausesUnreadable = logline.Advisory{
-		Event:   "outbox_pauses_unreadable",
-		Message: "WARNING: forwarder cannot read the paused topics",
-		Detail:  "The forwarder keeps publishing, and ignores pauses until it can read them.",
-		Remedy:  "Follow the advice in the field cause. No restart is needed.",
-	}
 )
 
 // Outbox only.

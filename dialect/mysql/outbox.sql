@@ -482,10 +482,6 @@ SELECT seq FROM outbox_messages WHERE {numbered};
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead' {lock o};
 DELETE o, a, b FROM {seqs $1} {row outbox_messages} {with_ids} WHERE o.state = 'dead';
 
--- Returns the schema version.
--- name: version
-SELECT MAX(version) FROM inbox_schema;
-
 -- Fails if an outbox table or column is missing. It reads no rows.
 -- name: probe
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,

@@ -817,10 +817,6 @@ DELETE FROM outbox_messages AS o USING dead AS d
 WHERE o.ctid = d.place AND o.tableoid = d.part
 RETURNING o.seq;
 
--- Returns the schema version.
--- name: version
-SELECT max(version) FROM inbox_schema;
-
 -- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,

@@ -430,10 +430,6 @@ DELETE FROM outbox_messages AS o
 WHERE {listed ?1} AND state = 'dead'
 RETURNING seq;
 
--- Returns the schema version.
--- name: version
-SELECT max(version) FROM inbox_schema;
-
 -- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,

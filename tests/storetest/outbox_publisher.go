@@ -83,18 +83,20 @@ func commitWakes(t *testing.T, b *outboxBench) {
 func checkNamesTheRemedy(t *testing.T, b *outboxBench) {
 	require.NoError(t, b.Check(t.Context()))
 
+	// Other tests reuse the database, so each change is undone before its result is checked.
 	b.doTable(t, "ALTER TABLE %s RENAME TO storetest_hidden")
-	require.ErrorContains(t, b.Check(t.Context()), "run the migrations", "the version alone is no proof")
-
+	err := b.Check(t.Context())
 	b.doTable(t, "ALTER TABLE storetest_hidden RENAME TO %s")
-	version := b.work.Dialect().Rewrite("inbox_schema")
-	b.do(t, "UPDATE "+version+" SET version = 99")
-	require.NoError(t, b.Check(t.Context()), "a newer release has migrated, and nothing is missing")
+	assert.ErrorContains(t, err, "migrate up", "the version alone is no proof")
 
 	b.doTable(t, "ALTER TABLE %s RENAME COLUMN source TO storetest_hidden")
-	require.ErrorContains(t, b.Check(t.Context()), "upgrade the library")
-
+	err = b.Check(t.Context())
 	b.doTable(t, "ALTER TABLE %s RENAME COLUMN storetest_hidden TO source")
-	b.do(t, "DELETE FROM "+version)
-	require.ErrorContains(t, b.Check(t.Context()), "run the migrations")
+	assert.ErrorContains(t, err, "source")
+
+	version := b.work.Dialect().Rewrite("inbox_schema")
+	b.do(t, "UPDATE "+version+" SET version = version + 1")
+	err = b.Check(t.Context())
+	b.do(t, "UPDATE "+version+" SET version = version - 1")
+	assert.ErrorContains(t, err, "upgrade")
 }

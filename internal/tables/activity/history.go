@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -239,14 +238,4 @@ func (h *History) purgeTable(ctx context.Context, age time.Duration, limit int, 
 	}
 
 	return err
-}
-
-// RecordFailure is [History.Record] for a caller that still uses package optional.
-func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(context.Context, optional.Tx) (bool, error)) (bool, error) {
-	if wanted == nil {
-		return h.Record(ctx, f, nil)
-	}
-	return h.Record(ctx, f, func(ctx context.Context, db *sqlrun.Runner) (bool, error) {
-		return wanted(ctx, optional.Tx{Runner: db})
-	})
 }
