@@ -11,14 +11,25 @@ import (
 )
 
 // BackTo reverts all migrations with a number greater than version, newest first. It deletes no
-// messages, and services can keep running.
+// messages. Stop the processes of this release first: they need its migrations, and may apply them
+// again at startup.
 //
-// The exception is processes of the release that introduced those migrations: stop them first. If
-// they migrate at startup, they would apply the migrations again. They may also rely on the optional indexes on
-// inbox_stored and outbox_messages (migration 5).
+// A version of 10 or less returns to schema version 1. BackTo then waits for heartbeats and locks as
+// [Up] does. It recreates seven tables, on which you must grant the services' privileges again. By
+// default, the releases of that schema purge dead messages and deduplication records that this release
+// retains, so set their Retention before you start them. See docs/upgrading.md.
 //
 // version must be at least 1. Migration 1 creates the tables, and only [Down] reverts it.
 func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {
+	return BackToWithProgress(ctx, db, d, version, nil)
+}
+
+// BackToWithProgress is like [BackTo], and reports its steps like [UpWithProgress].
+func BackToWithProgress(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64, progress func(step string)) error {
+	if progress == nil {
+		progress = ignoreProgress
+	}
+
 	if version < 1 {
 		return fmt.Errorf("migrate: back to %d: the version must be at least 1; use Down to drop the tables and all their messages", version)
 	}
@@ -41,13 +52,22 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 	if err != nil {
 		return wrapError("back", err)
 	}
-	if current <= version {
+
+	// On MySQL, the history does not list migration 11 after it was interrupted, although it has changed the tables.
+	mayBeInterrupted := current == lastOfVersionOne && version == lastOfVersionOne
+	if current <= version && !mayBeInterrupted {
 		return nil
 	}
 
-	// goose would reject an unknown migration too, but only after the indexes below have been dropped.
+	// goose would reject an unknown migration too, but only after the steps below.
 	if current > newestKnownVersion(d) {
 		return wrapError("back", explainNewerRelease(goose.ErrVersionNotFound))
+	}
+
+	if version < conversionMigration {
+		if err := revertConversion(ctx, db, d, p, progress); err != nil {
+			return wrapError("back", err)
+		}
 	}
 
 	// goose records the migrations that only add indexes (see indexMigrationFiles), but runs none of their SQL, so
@@ -63,4 +83,23 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 		return explainNewerRelease(err)
 	})
 	return wrapError("back", err)
+}
+
+// revertConversion reverts migration 11 and the later ones, once the processes have stopped.
+func revertConversion(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provider, progress func(string)) error {
+	if err := restoreVersionIfMigrated(ctx, db, d); err != nil {
+		return err
+	}
+
+	c := &conversion{db: db, d: d, target: firstSchemaVersion, progress: progress}
+	if err := c.awaitStop(ctx); err != nil {
+		return err
+	}
+
+	return withPostgresLock(ctx, db, d, func() error {
+		if _, err := p.DownTo(ctx, conversionMigration); err != nil {
+			return explainNewerRelease(err)
+		}
+		return c.run(ctx)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pressly/goose/v3"
@@ -20,6 +21,7 @@ type migrationContents struct {
 	version int64
 	tables  []string
 	indexes []tableIndex
+	columns map[string][]string // by table
 	// hasOtherStatements is true if the migration also does something that the catalog does not show, such as an UPDATE.
 	hasOtherStatements bool
 }
@@ -33,6 +35,9 @@ var (
 
 	// inlineIndex matches an index that MySQL defines inside CREATE TABLE.
 	inlineIndex = regexp.MustCompile(`(?m)^\s+(?:UNIQUE )?KEY (\w+)`)
+
+	// columnDefinition matches a column inside CREATE TABLE. The keywords that begin the other lines are upper case.
+	columnDefinition = regexp.MustCompile(`(?m)^    ([a-z_]+) `)
 )
 
 // readMigrations returns the contents of the dialect's migrations, oldest first.
@@ -48,10 +53,11 @@ func readMigrations(d dialect.Dialect) (migrations []migrationContents, err erro
 			continue // a file whose name has no number is not a migration
 		}
 
-		m := migrationContents{version: version}
+		m := migrationContents{version: version, columns: map[string][]string{}}
 
 		// The history lists an index migration whether or not its indexes are built, so it has no contents to look for.
-		if indexMigrationFiles[version] != file {
+		// The conversion is recognized by its columns; see [findConversion].
+		if indexMigrationFiles[version] != file && file != conversionFile {
 			text, err := fs.ReadFile(d.Migrations, file)
 			if err != nil {
 				return nil, err
@@ -78,9 +84,13 @@ func (m *migrationContents) addStatements(file string, names dialect.Names) {
 
 		switch {
 		case table != nil:
-			m.tables = append(m.tables, configured(table[1]))
+			name := configured(table[1])
+			m.tables = append(m.tables, name)
+			for _, column := range columnDefinition.FindAllStringSubmatch(statement, -1) {
+				m.columns[name] = append(m.columns[name], column[1])
+			}
 			for _, key := range inlineIndex.FindAllStringSubmatch(statement, -1) {
-				m.indexes = append(m.indexes, tableIndex{table: configured(table[1]), name: configured(key[1])})
+				m.indexes = append(m.indexes, tableIndex{table: name, name: configured(key[1])})
 			}
 		case index != nil:
 			m.indexes = append(m.indexes, tableIndex{table: configured(index[2]), name: configured(index[1])})
@@ -132,4 +142,74 @@ func (m *migrationContents) firstMissingIndex(ctx context.Context, s querier, d 
 	}
 
 	return "", nil
+}
+
+// addedColumns returns the columns that migration 11 adds, by table. It also renames receipt to lease_token.
+func addedColumns(n dialect.Names) map[string][]string {
+	return map[string][]string{
+		n.Stored:               {"erased_at", "stripped", "expired_leases", "first_expired_at", "last_expired_at"},
+		n.Outbox:               {"erased_at", "unclassified", "outage_error", "outage_since", "outage_seen_at"},
+		n.Version + "_pauses":  {"ends_at"},
+		n.Version + "_routers": {"forwards", "standalone", "timeouts"},
+	}
+}
+
+// findConversion returns the tables that migration 11 has converted, and the schema version that they show.
+func findConversion(ctx context.Context, s querier, d dialect.Dialect) (converted []string, schemaVersion int, err error) {
+	added := addedColumns(d.Names())
+	for table, columns := range added {
+		found, err := catalog.HasColumn(ctx, s, d, table, columns[0])
+		if err != nil {
+			return nil, 0, err
+		}
+		if found {
+			converted = append(converted, table)
+		}
+	}
+
+	if len(converted) == 0 {
+		return nil, firstSchemaVersion, nil
+	}
+
+	// Only on MySQL can the migration stop halfway. It drops the side tables last, and its reversal creates them first.
+	if isBuiltInMySQL(d) {
+		for _, table := range catalog.SideTables(d) {
+			_, exists, err := catalog.LocateTable(ctx, s, d, table)
+			if err != nil {
+				return nil, 0, err
+			}
+			if exists {
+				return converted, interruptedVersion, nil
+			}
+		}
+	}
+
+	return converted, secondSchemaVersion, nil
+}
+
+// convert changes the contents of an earlier migration to what remains of them once migration 11 has converted the
+// given tables.
+func (m *migrationContents) convert(d dialect.Dialect, converted []string) {
+	n := d.Names()
+
+	m.tables = slices.DeleteFunc(m.tables, func(table string) bool { return slices.Contains(catalog.SideTables(d), table) })
+	if d.Name == dialect.Postgres.Name {
+		m.indexes = slices.DeleteFunc(m.indexes, func(index tableIndex) bool { return index.name == n.Inbox+"_age" })
+	}
+
+	addedIndexes := map[string]string{n.Stored: n.Stored + "_lapsed", n.Outbox: n.Outbox + "_outage"}
+	for _, table := range converted {
+		if !slices.Contains(m.tables, table) {
+			continue
+		}
+
+		m.columns[table] = append(m.columns[table], addedColumns(n)[table]...)
+		if i := slices.Index(m.columns[table], "receipt"); i >= 0 {
+			m.columns[table][i] = "lease_token"
+		}
+
+		if index, ok := addedIndexes[table]; ok {
+			m.indexes = append(m.indexes, tableIndex{table: table, name: index})
+		}
+	}
 }

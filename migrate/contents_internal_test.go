@@ -21,6 +21,7 @@ func TestD3_EveryMigrationCanBeRecognized(t *testing.T) {
 			first := migrations[0]
 			require.Subset(t, first.tables, []string{"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema"})
 			require.Contains(t, first.indexes, tableIndex{table: "inbox_stored", name: "inbox_stored_id"})
+			require.Subset(t, first.columns["inbox_stored"], []string{"seq", "receipt", "finished_at"})
 
 			for _, m := range migrations[1:] {
 				require.False(t, m.hasOtherStatements, "migration %d has a statement that addStatements does not recognize", m.version)

@@ -9,23 +9,27 @@
 //
 //  1. Creates the inbox and outbox tables.
 //  2. Adds an index for purging deduplication records. It changes only PostgreSQL.
-//  3. Adds the tables for operator controls: inbox_schema_pauses for pausing, inbox_stored_marks and
-//     outbox_messages_marks for canceling and erasing, outbox_messages_schedules for recurring
-//     messages, inbox_schema_activity for the console's charts, and inbox_schema_attempts for the
-//     errors of earlier attempts. It does not lock the existing tables.
+//  3. Adds the tables for operator controls: inbox_schema_pauses for pausing, outbox_messages_schedules
+//     for recurring messages, inbox_schema_activity for the console's charts, inbox_schema_attempts for
+//     the errors of earlier attempts, and two side tables for canceling and erasing.
 //  4. Adds outbox_messages_recurring, with which recurring messages detect changes.
 //  5. Adds indexes on inbox_stored and outbox_messages for claims, lists, metrics and the purge. It
 //     reads each table once per index.
 //  6. Adds inbox_schema_routers for heartbeats.
-//  7. Adds outbox_messages_unclassified, which counts unclassified publish errors separately.
-//  8. Adds inbox_schema_reports and outbox_messages_errors, from which the console reads incidents,
-//     and inbox_stored_expiries, which counts expired leases.
+//  7. Adds a side table that counts unclassified publish errors.
+//  8. Adds three side tables for incidents and expired leases.
 //  9. Adds inbox_stored_overruns, from which the console reads the messages that exceed HandleTimeout.
-//  10. Adds inbox_schema_pause_ends, with which a pause ends automatically.
+//  10. Adds a side table for the ends of pauses.
+//  11. Raises the schema version to 2. It moves the seven side tables into columns, adds the state
+//     canceled, and renames receipt to lease_token in inbox_stored and outbox_messages. On PostgreSQL, it
+//     adds the functions inbox_stored_valid and outbox_messages_valid, which the tables' constraints call.
 //
-// The tables of migrations 3, 4 and 6 to 10 start empty, and are optional. A service that lacks them, or
-// lacks privileges on them, runs without their features and gains them without a restart. With custom
-// table names, each of these names starts with the configured name instead.
+// Services require all of these migrations. With custom table names, each name above starts with the
+// configured name instead.
+//
+// A release runs on one schema version. A migration that raises the version is incompatible: stop the
+// processes of earlier releases before you apply it. Other migrations allow a rolling deployment.
+// docs/upgrading.md has the steps.
 //
 // # Throttling
 //
@@ -37,6 +41,8 @@ package migrate
 // Where to start reading:
 //
 //   - migrate.go has Up, Down and the lock for PostgreSQL. The library goose runs the migrations.
+//   - convert.go runs migration 11. heartbeats.go waits for processes to stop, and blockers.go names the sessions
+//     that hold its locks.
 //   - history.go reads goose's history, and checks the preconditions of a migration.
 //   - repair.go restores the version rows after a schema-only dump. contents.go finds what each migration creates.
 //   - indexes.go builds indexes outside goose, so that services can keep running. indexes_catalog.go

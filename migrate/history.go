@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 
 	"github.com/pressly/goose/v3"
 
@@ -46,6 +47,52 @@ func appliedVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version
 
 	err = db.QueryRowContext(ctx, `SELECT coalesce(max(version_id), 0) FROM `+table).Scan(&version)
 	return version, err
+}
+
+var errNewerSchema = errors.New("a newer release has migrated the tables")
+
+// rejectNewerSchema returns [errNewerSchema] if the schema version is higher than this release's. It ignores a version
+// that it cannot read, because the stores check it at startup.
+func rejectNewerSchema(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	version := visibleSchemaVersion(ctx, db, d)
+	if version.V <= dialect.SchemaVersion {
+		return nil
+	}
+
+	return fmt.Errorf("%w to schema version %d, and this release requires version %d; upgrade the library, or revert the migrations with that release",
+		errNewerSchema, version.V, dialect.SchemaVersion)
+}
+
+// visibleSchemaVersion returns the version of the schema being migrated, which is invalid if it cannot be read.
+func visibleSchemaVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version sql.Null[int]) {
+	_ = readLatest(ctx, db, d, func(q querier) error {
+		_, exists, err := catalog.LocateTable(ctx, q, d, d.Names().Version)
+		if exists {
+			version, err = readSchemaVersion(ctx, q, d)
+		}
+		return err
+	})
+	return version
+}
+
+// isUpToDate reports whether [Up] has nothing to do. It only reads, and returns false if a query fails.
+func isUpToDate(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
+	if !isMigratedBetween(ctx, db, d, newestKnownVersion(d), math.MaxInt64) {
+		return false
+	}
+
+	// On MySQL, the history still lists migration 11 after its reversal was interrupted.
+	version := visibleSchemaVersion(ctx, db, d)
+	if version.Valid && version.V < secondSchemaVersion {
+		return false
+	}
+
+	if migratedByNewerRelease(ctx, db, d) {
+		return true
+	}
+
+	missing, err := pendingIndexSteps(ctx, db, d)
+	return err == nil && len(missing) == 0
 }
 
 // prepareToMigrate checks the preconditions of a migration and returns a clear error if one fails. Without

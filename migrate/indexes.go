@@ -20,15 +20,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
-// Indexes are built outside goose, because a build on a large table can take long and block writes. [Up] builds
-// only those that are quick (buildIndexesOfSmallTables), and [BuildIndexes] builds the rest while services run
-// (buildMissingIndexes). Both ask the system catalog what is missing, so they can resume after an interruption, and
-// tolerate another process that builds the same indexes.
+// Indexes are built outside goose, because a plain build on a large table blocks writes. buildMissingIndexes builds
+// them while services run. Such a build waits for unrelated transactions, such as a backup, so [Up] first builds the
+// indexes of small and idle tables directly (buildIndexesOfSmallTables). Both ask the system catalog what is missing,
+// so they can resume after an interruption, and tolerate another process that builds the same indexes.
 
-// indexMigrationFiles are the migrations that only add indexes, by version. Services work without these
-// indexes, and building them must not delay their startup. [Up] therefore always records the
-// migrations as applied, but builds an index only if its table is small and not being written to.
-// Only the system catalog shows whether an index exists.
+// indexMigrationFiles are the migrations that only add indexes, by version. goose records them as applied without
+// running them, so only the system catalog shows whether an index exists.
 var indexMigrationFiles = map[int64]string{
 	ageIndexVersion:  "00002_handled_messages_by_age.sql",
 	costIndexVersion: "00005_cost_indexes.sql",
@@ -63,8 +61,9 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 	return statements, wrapError("check indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
-// BuildIndexes builds the indexes that [Up] skipped because the table was large or in use. Run it
-// as a deployment step after Up. It is safe to run again at any time.
+// BuildIndexes builds the missing indexes, and applies no migration. [Up] builds them too, so call
+// BuildIndexes only to prepare an upgrade, or for tables that another tool manages. It is safe to run
+// at any time.
 //
 // It waits for open transactions and for other index builds on the table. On PostgreSQL, it does
 // not block reads or writes. On MySQL and MariaDB, it blocks them for up to a second when a build
@@ -82,19 +81,24 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 // On PostgreSQL, a failed or canceled build leaves an invalid index, which BuildIndexes takes up to
 // 3 seconds to drop. If a long transaction uses the table, the index stays until the next call.
 //
-// Run BuildIndexes again after an interruption, or after you add a PostgreSQL partition. Running
-// services use new indexes without a restart. The commands "migrate status" and "check" print the
-// missing indexes, and a router warns at startup if it lacks the optional indexes on inbox_stored and outbox_messages
-// (migration 5).
+// Run BuildIndexes again after an interruption, or after you add a PostgreSQL partition. The commands
+// "migrate status" and "check" print the missing indexes.
 func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase
 	}
+
+	err := buildIndexes(ctx, db, d, ignoreProgress)
+	return wrapError("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
+}
+
+// buildIndexes implements [BuildIndexes].
+func buildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, progress func(string)) error {
 	if migratedByNewerRelease(ctx, db, d) {
 		return nil
 	}
 
-	table, err := buildMissingIndexes(ctx, db, d)
+	table, err := buildMissingIndexes(ctx, db, d, progress)
 
 	// On PostgreSQL, a failed build leaves an invalid index, which slows down writes.
 	failedAfterBuildStarted := err != nil && table != ""
@@ -105,7 +109,7 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		}
 	}
 
-	return wrapError("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
+	return err
 }
 
 // buildMissingIndexes builds the missing indexes. Each round asks the catalog what is missing, and runs one statement.
@@ -115,7 +119,7 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // timeouts counts those that the session's timeout has ended. Both start again whenever the number of missing
 // statements reaches a new low, because that shows progress. Rounds that wait for another session's lock do not count,
 // so only ctx limits that wait.
-func buildMissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, lastErr error) {
+func buildMissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, progress func(string)) (table string, lastErr error) {
 	const (
 		maxRoundsWithoutProgress = 10
 		maxTimeouts              = 3
@@ -148,11 +152,14 @@ func buildMissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (ta
 		// Another session may be building an index, and a second build could deadlock with it. Wait and check
 		// again.
 		lockedByOther := slices.ContainsFunc(missing, func(m indexStep) bool { return m.tableLocked })
-		if !lockedByOther {
+		if lockedByOther {
+			progress("Waiting for another session that builds an index or changes the table")
+		} else {
 			// Run one statement and check again. Another session may have started the next one, and
 			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
 			next := missing[0]
 			table = next.table
+			progress("Building indexes: " + next.statement)
 			lastErr = alterIndex(ctx, db, d, next.statement, pendingBuildStatements)
 			if lastErr == nil {
 				// A statement can succeed without building its index, so only the next round's catalog query proves
@@ -214,7 +221,7 @@ func isConcurrentIndexChange(err error) bool {
 
 // buildIndexesOfSmallTables builds the missing indexes of the tables that are small and idle. Writes that arrive during
 // a build may wait for it. A failure on one table does not stop the others. Its callers ignore the error, because
-// [BuildIndexes] builds whatever is still missing.
+// buildMissingIndexes builds whatever is still missing.
 func buildIndexesOfSmallTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	hasIndexMigrations := len(skipIndexMigrationOptions(d)) > 0
 	if !hasIndexMigrations || migratedByNewerRelease(ctx, db, d) {
@@ -238,7 +245,7 @@ func buildIndexesOfSmallTables(ctx context.Context, db *sql.DB, d dialect.Dialec
 	for table, statements := range byTable {
 		// If an interrupted build has left an invalid index, the table's first statement drops it.
 		if !strings.HasPrefix(statements[0], "CREATE") {
-			continue // leave an interrupted build to BuildIndexes
+			continue // leave an interrupted build to buildMissingIndexes
 		}
 
 		buildErr := withLockTimeout(ctx, db, d, func(s querier) error {
@@ -261,7 +268,7 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s querier, d dialect.Dialect,
 			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`
 		args = []any{table, smallTableBytes}
 
-		// A table that is being written to must be left to BuildIndexes. NOWAIT makes the lock fail immediately then.
+		// A table that is being written to must be left to buildMissingIndexes. NOWAIT makes the lock fail immediately then.
 		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
 	}
 

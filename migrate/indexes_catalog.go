@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"regexp"
@@ -10,10 +9,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
 
 // This file finds out which indexes must be built or dropped. It reads the wanted indexes from the
-// migration files, and the dialect's database.sql compares them with the system catalog.
+// migration files, and the dialect's indexes.sql compares them with the system catalog.
 
 // indexStep describes one step toward building a missing index: a statement that creates the index, or
 // that drops an invalid index left by an interrupted build.
@@ -33,7 +33,7 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 	}
 
 	// Two migrations add indexes: 2 (ageIndexVersion) and 5 (costIndexVersion). Only the file of migration 5 is read
-	// here. Migration 2 applies only to PostgreSQL, whose database.sql already contains the definition of its index.
+	// here. Migration 2 applies only to PostgreSQL, whose indexes.sql already contains the definition of its index.
 	wanted := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	enabled, err := throttleEnabled(ctx, db, d)
 	if err != nil {
@@ -41,6 +41,11 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 	}
 	if enabled {
 		wanted += wantedIndexesSQL(d, throttleFile)
+	}
+
+	wanted, err = withLeaseColumn(ctx, db, d, wanted)
+	if err != nil {
+		return nil, err
 	}
 
 	// missing_indexes compares the wanted indexes with the catalog, and returns a row for each step.
@@ -51,6 +56,29 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 		return err
 	})
 	return missing, err
+}
+
+// withLeaseColumn makes index definitions use the tables' current name for the lease token's column. Migration 11
+// renames that column, so migration 5 has its old name, and the throttle's file has its new one.
+func withLeaseColumn(ctx context.Context, db querier, d dialect.Dialect, definitions string) (string, error) {
+	const (
+		oldCondition = " receipt IS NULL"
+		newCondition = " lease_token IS NULL"
+	)
+
+	if !strings.Contains(definitions, oldCondition) { // as on MySQL
+		return definitions, nil
+	}
+
+	hasOldName, err := catalog.HasColumn(ctx, db, d, d.Names().Outbox, "receipt")
+	if err != nil {
+		return "", err
+	}
+	if hasOldName {
+		return strings.ReplaceAll(definitions, newCondition, oldCondition), nil
+	}
+
+	return strings.ReplaceAll(definitions, oldCondition, newCondition), nil
 }
 
 // pendingStatementsFunc is a function that lists the index statements that have yet to run. On a MySQL cluster,
@@ -71,20 +99,12 @@ func pendingBuildStatements(ctx context.Context, s querier, d dialect.Dialect) (
 func pendingDropStatements(
 	ctx context.Context, db querier, d dialect.Dialect, version int64,
 ) (statements []string, err error) {
-	// As in pendingIndexSteps, database.sql itself supplies the index inbox_messages_handled (migration 2).
+	// As in pendingIndexSteps, indexes.sql itself supplies the index inbox_messages_handled (migration 2).
 	indexes := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
-
-		// Each row has a statement and the number of the migration that added its index. A custom dialect that
-		// predates migration 5 returns only the statement, so the first scan fails. Its index can only be that of
-		// migration 2, which is therefore the default.
-		migration := int64(ageIndexVersion)
-
+		var migration int64 // the one that added the index
 		err := scan(&s, &migration)
-		if err != nil {
-			err = scan(&s)
-		}
 
 		if migration > version {
 			statements = append(statements, s)
@@ -95,26 +115,19 @@ func pendingDropStatements(
 	return statements, err
 }
 
-// queryCatalog runs a named statement from the dialect's file database.sql and calls each for every row. It
-// does nothing if the dialect lacks the file or the statement, because such a dialect has no
-// indexes for [BuildIndexes] to build. indexes comes from [wantedIndexesSQL].
+// queryCatalog runs a named statement from the dialect's file indexes.sql and calls each for every row. indexes comes
+// from [wantedIndexesSQL].
 func queryCatalog(
 	ctx context.Context, db querier, d dialect.Dialect, statement, indexes string,
 	each func(scan func(...any) error) error,
 ) error {
 	queries, err := d.Queries("indexes.sql")
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
 		return err
 	}
-	if queries[statement] == "" {
-		return nil
-	}
 
 	// The statement lists the wanted indexes in a subquery, which contains this SQL comment as a placeholder for
-	// the optional indexes on inbox_stored and outbox_messages (migration 5) and those for throttling.
+	// the indexes of migration 5 and those for throttling.
 	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
 	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {

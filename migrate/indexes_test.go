@@ -40,7 +40,7 @@ const (
 		FROM pg_index AS i JOIN pg_class AS c ON c.oid = i.indexrelid JOIN pg_am AS m ON m.oid = c.relam
 		JOIN pg_attribute AS a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 		WHERE a.attname = 'recorded_at'`
-	withoutBTree, withBTree = "inbox_messages_age brin", "inbox_messages_age brin, inbox_messages_handled btree"
+	withoutBTree, withBTree = "", "inbox_messages_handled btree"
 
 	version = `SELECT max(version_id)::text FROM inbox_schema_history`
 )
@@ -70,9 +70,9 @@ func requireMissing(t *testing.T, db *sql.DB, d dialect.Dialect, n int) {
 	require.Len(t, missing, n, missing)
 }
 
-// The index on the age of processed messages is built and dropped without blocking a running service,
-// also after an interrupted build.
-func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
+// The index on the age of processed messages is built without blocking a running service, also after an
+// interrupted build.
+func TestD3_IndexIsBuiltUnderLoad(t *testing.T) {
 	for _, names := range []dialect.Names{{}, {Schema: "app", Inbox: "taken"}} {
 		t.Run(names.Schema, func(t *testing.T) {
 			dsn := servicetest.PostgresDSN(t)
@@ -80,7 +80,7 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 			another := open(t, "postgres", dsn, 2)
 			execute(t, db, `CREATE SCHEMA app`)
 			d := dialect.Postgres.WithNames(names)
-			require.NoError(t, migrate.Up(t.Context(), db, first(t, d)))
+			require.NoError(t, migrate.Up(t.Context(), db, d))
 			handled, stop := work(t, uow.New(uow.SQL(open(t, "postgres", dsn, 4)), d))
 			defer stop()
 
@@ -93,8 +93,8 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 			}
 
 			for _, interrupted := range []bool{false, true} {
+				execute(t, db, `DROP INDEX `+read(t, db, `SELECT indexrelid::regclass::text FROM pg_index WHERE indexrelid::regclass::text LIKE '%handled'`))
 				slow := begin()
-				require.NoError(t, migrate.Up(t.Context(), db, d), "a service that migrates as it starts does without")
 				requireMissing(t, another, d, 1)
 
 				if interrupted {
@@ -110,7 +110,7 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 				}
 
 				built := make(chan error, 1)
-				go func() { built <- migrate.BuildIndexes(t.Context(), db, d) }()
+				go func() { built <- migrate.Up(t.Context(), db, d) }()
 				awaitBuild(t, another)
 				requireMissing(t, another, d, 0) // reporting an index that is being built would get it dropped
 
@@ -126,10 +126,6 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 				requireMissing(t, db, d, 0)
 				require.Contains(t, read(t, db, byAge), "btree")
 				require.NotContains(t, read(t, db, byAge), "invalid")
-
-				require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
-				require.NotContains(t, read(t, db, byAge), "btree")
-				require.NoError(t, check(t, db, d))
 			}
 
 			stop()
@@ -180,7 +176,6 @@ func TestD3_BackToAnyVersion(t *testing.T) {
 		for range 2 {
 			for range 2 {
 				require.NoError(t, migrate.BackTo(t.Context(), db, d.dialect, 1))
-				require.NoError(t, check(t, db, d.dialect))
 				require.Equal(t, "1", read(t, db, `SELECT CAST(max(version_id) AS text) FROM inbox_schema_history`))
 				require.Equal(t, "order", read(t, db, `SELECT message_id FROM inbox_messages`))
 			}
@@ -196,44 +191,47 @@ func TestD3_BackToAnyVersion(t *testing.T) {
 	})
 }
 
-// Locks on the inbox table do not block startup, and later migrations do not wait for the index.
-func TestD3_IndexKeepsNoServiceFromStarting(t *testing.T) {
-	for name, c := range map[string]struct{ before, setting string }{
-		"rows that are written":         {`INSERT INTO inbox_messages (consumer, message_id) VALUES ('slow', 'order')`, ""},
-		"a table that is written anew":  {`LOCK TABLE inbox_messages IN ACCESS EXCLUSIVE MODE`, ""},
-		"statements that may not last":  {`LOCK TABLE inbox_messages IN ACCESS EXCLUSIVE MODE`, "statement_timeout=300"},
-		"locks that may not take long":  {`LOCK TABLE inbox_messages IN ACCESS EXCLUSIVE MODE`, "lock_timeout=300"},
-		"a transaction that only reads": {`LOCK TABLE inbox_messages IN ACCESS SHARE MODE`, ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dsn := servicetest.PostgresDSN(t)
-			db := open(t, "postgres", dsn, 1)
-			require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
-			other, err := db.Begin()
-			require.NoError(t, err)
+// Up builds the index of a large table before migration 11, while the previous release can still write.
+func TestD3_IndexOfALargeTablePrecedesTheConversion(t *testing.T) {
+	dsn := servicetest.PostgresDSN(t)
+	db := open(t, "postgres", dsn, 1)
+	service := open(t, "postgres", dsn, 2)
+	require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
+	execute(t, db, `INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', n || repeat('x', 500) FROM generate_series(1, 20000) AS n`)
 
-			execute(t, other, c.before)
-			service := open(t, "postgres", dsn+"&"+c.setting, 1)
-			newer := next(t, dialect.Postgres, "00098_newer.sql", `CREATE TABLE newer ();`)
-			require.NoError(t, migrate.Up(t.Context(), service, newer))
-			require.Equal(t, "98", read(t, service, version))
+	slow, err := service.Begin()
+	require.NoError(t, err)
+	execute(t, slow, `INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'slow')`)
 
-			require.NoError(t, other.Commit())
-			require.NoError(t, migrate.BuildIndexes(t.Context(), db, newer))
-			require.Equal(t, withBTree, read(t, db, byAge))
-		})
-	}
+	migrated := make(chan error, 1)
+	go func() { migrated <- migrate.Up(t.Context(), db, dialect.Postgres) }()
+	awaitBuild(t, service)
+
+	execute(t, service, `INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'during the build')`)
+	require.Equal(t, "10", read(t, service, version))
+
+	require.NoError(t, slow.Commit())
+	require.NoError(t, <-migrated)
+	require.Equal(t, withBTree, read(t, db, byAge))
 }
 
-// Up leaves the index of a large table to BuildIndexes, even if the table is idle.
-func TestD3_IndexOfALargeTableIsBuiltLater(t *testing.T) {
-	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
-	require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
-	execute(t, db, `INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', n || repeat('x', 500) FROM generate_series(1, 70000) AS n`)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
-	require.Equal(t, withoutBTree, read(t, db, byAge))
-	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
-	require.Equal(t, withBTree, read(t, db, byAge))
+// The definitions of migration 5 name a column that migration 11 renames.
+func TestD3_DroppedIndexIsBuiltInBothVersions(t *testing.T) {
+	each(t, func(t *testing.T, d database) {
+		db := openMigrated(t, d)
+		require.NoError(t, migrate.Throttle(t.Context(), db, d.dialect))
+		const drop = `DROP INDEX outbox_messages_topic; DROP INDEX inbox_stored_tenant_key`
+
+		complete := d.has(t, db)
+		execute(t, db, drop)
+		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
+		require.ElementsMatch(t, complete, d.has(t, db))
+
+		require.NoError(t, migrate.BackTo(t.Context(), db, d.dialect, 10))
+		execute(t, db, drop)
+		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
+		require.ElementsMatch(t, complete, d.has(t, db))
+	})
 }
 
 // Tables in later schemas of search_path belong to another service and must not change.
@@ -284,7 +282,7 @@ func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 	text, err := migrate.Print(dialect.Postgres)
 	require.NoError(t, err)
 
-	execute(t, db, text[strings.Index(text, "-- 00002_"):]) // as an external migration tool would
+	execute(t, db, text[strings.Index(text, "-- 00002_"):strings.Index(text, "-- 00011_")]) // as an external migration tool would
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	back()
 }
@@ -332,9 +330,9 @@ func TestD3_IndexesByManyAtOnce(t *testing.T) {
 // User-defined indexes are preserved. If such an index is equivalent, the migration builds no other.
 func TestD3_IndexesOfTheOwnersOwn(t *testing.T) {
 	for name, c := range map[string]struct{ index, left string }{
-		"of the same use":         {`CREATE INDEX mine ON inbox_messages (recorded_at)`, "inbox_messages_age brin, mine btree"},
+		"of the same use":         {`CREATE INDEX mine ON inbox_messages (recorded_at)`, "mine btree"},
 		"of another use":          {`CREATE INDEX mine ON inbox_messages (recorded_at) WHERE state = 'l'`, withBTree + ", mine btree"},
-		"of the migration's name": {`CREATE INDEX inbox_messages_handled ON inbox_messages (tenant_id)`, "inbox_messages_age brin, inbox_messages_recorded_at_idx btree"},
+		"of the migration's name": {`CREATE INDEX inbox_messages_handled ON inbox_messages (tenant_id)`, "inbox_messages_recorded_at_idx btree"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
@@ -396,55 +394,30 @@ func TestD3_IndexThatALaterReleaseReplaces(t *testing.T) {
 	}
 }
 
-// A role that can change rows but not create indexes can still start on the first release's tables.
-func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
+// A role without DDL privileges can call Up, which fails only if something is pending.
+func TestD3_RoleThatMayOnlyChangeRows(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
 	address, err := url.Parse(dsn)
 	require.NoError(t, err)
 	role := "service_" + strings.Trim(address.Path, "/") // role names are shared by all databases of a server
+
 	owner := open(t, "postgres", dsn, 1)
-	require.NoError(t, migrate.Up(t.Context(), owner, first(t, dialect.Postgres)))
+	require.NoError(t, migrate.Up(t.Context(), owner, dialect.Postgres))
 	execute(t, owner, `REVOKE CREATE ON SCHEMA public FROM PUBLIC`) // the default since Postgres 15
-	execute(t, owner, `CREATE ROLE `+role+` LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO `+role+`; GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO `+role)
+	execute(t, owner, `CREATE ROLE `+role+` LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO `+role)
+
 	address.User = url.User(role)
 	service := open(t, "postgres", address.String(), 1)
 	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
 
-	require.NoError(t, check(t, service, dialect.Postgres))
-	require.Equal(t, "2", read(t, owner, version), "a skipped migration must stay pending")
-	require.ErrorContains(t, migrate.BuildIndexes(t.Context(), service, dialect.Postgres), "must be owner")
-
+	execute(t, owner, `DROP INDEX inbox_messages_handled`)
+	require.ErrorContains(t, migrate.Up(t.Context(), service, dialect.Postgres), "must be owner")
 	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
-	require.Equal(t, withBTree, read(t, owner, byAge))
 
-	require.NoError(t, migrate.Up(t.Context(), owner, dialect.Postgres))
-	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.Postgres, 4))
+	for _, applied := range []int64{10, 5} {
+		require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.Postgres, applied))
 
-	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
-	require.Equal(t, "5", read(t, owner, version))
-
-	queries, err := dialect.Postgres.Queries("planner.sql")
-	require.NoError(t, err)
-	require.Equal(t, "false", read(t, service, queries["has_indexes"]))
-
-	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
-	execute(t, owner, `REVOKE ALL ON inbox_stored, outbox_messages FROM `+role)
-	require.Equal(t, "true", read(t, service, queries["has_indexes"]))
-}
-
-// D4: a custom dialect whose statements predate migration 5 can still migrate and revert.
-func TestD4_DialectThatPredatesMigration5(t *testing.T) {
-	t.Parallel()
-
-	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
-	d := dialect.Postgres
-	d.SQL = fstest.MapFS{"indexes.sql": {Data: []byte("-- name: drop_indexes\nSELECT 'DROP INDEX inbox_messages_handled';")}}
-	require.NoError(t, migrate.Up(t.Context(), db, d))
-	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
-
-	require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
-	require.Equal(t, withBTree, read(t, db, byAge))
-
-	require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
-	require.Equal(t, withoutBTree, read(t, db, byAge))
+		require.ErrorContains(t, migrate.Up(t.Context(), service, dialect.Postgres), "permission denied")
+		require.Equal(t, applied, latestMigration(t, owner, dialect.Postgres))
+	}
 }

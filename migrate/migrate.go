@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
+	"regexp"
 	"strings"
 	"testing/fstest"
 	"time"
@@ -25,12 +25,17 @@ import (
 // serializes the processes. On MySQL and MariaDB, a session lock does, together with a lock table
 // on a cluster with several writable nodes. On SQLite, a process that loses the race retries.
 //
-// Up does not build an index on a large or busy table, because that would block running services.
-// A table is large above 8 MB on PostgreSQL, or 10,000 rows on MySQL and SQLite. Call
-// [BuildIndexes] afterward.
+// Up also builds the missing indexes, like [BuildIndexes]. On large tables that can take long, so run
+// it as a deployment step.
 //
-// If the role may not create tables, Up stops before migration 3, 4 or 6 to 10, whose tables are optional.
-// [Version] then returns the last applied migration.
+// Migration 11 is incompatible with earlier releases. Before it, Up waits up to 25 seconds for the
+// heartbeats of stopped routers and forwarders to expire. If one of them is still running, Up fails
+// and names it, and that release keeps working. Producers, webhooks and handlers that use Chain have no
+// heartbeat, so Up cannot detect them: stop them first. If another session keeps the tables locked,
+// Up fails after three attempts of a few seconds, and names that session. After an interruption, call
+// Up again.
+//
+// Up fails if a newer release has raised the schema version. It ignores that release's compatible migrations.
 //
 // If the tables have lost their version rows, as in a schema-only dump, Up restores those rows after
 // checking which tables and indexes exist. It deletes nothing. On tables that another tool created,
@@ -41,55 +46,93 @@ import (
 // instead if the first schema has the role's name, and the role can read the existing tables.
 //
 // On a read-only database, Up succeeds if nothing is pending, and otherwise fails immediately. So do
-// [Down], [BackTo], [Throttle] and [BuildIndexes].
+// [Down], [BackTo], [Throttle] and [BuildIndexes]. If nothing is pending, Up only needs to read the
+// migration history.
 //
 // If Up fails on an unsupported engine, such as CockroachDB, the error names that engine.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	return UpWithProgress(ctx, db, d, nil)
+}
+
+// UpWithProgress is like [Up], and calls progress with a description of each step that can take long,
+// before that step begins. progress may be nil.
+func UpWithProgress(ctx context.Context, db *sql.DB, d dialect.Dialect, progress func(step string)) error {
 	p, err := newProvider(db, d)
 	if err != nil {
 		return err
 	}
-
-	up := func() error {
-		// On MySQL, prepareToMigrate also creates goose's history table, which must exist before goose reads it.
-		err := prepareToMigrate(ctx, db, d)
-		if errors.Is(err, errNoHistory) {
-			return restoreVersionForOtherTool(ctx, db, d)
-		}
-		if err != nil {
-			return err
-		}
-
-		// This check precedes the lock, which would create its table in the new schema.
-		if err := checkHiddenTables(ctx, db, d); err != nil {
-			return err
-		}
-
-		if err := restoreVersionIfMigrated(ctx, db, d); err != nil {
-			return err
-		}
-
-		// On MySQL, goose takes the migration lock itself; see [mysqlProvider].
-		return withPostgresLock(ctx, db, d, func() error {
-			const lastOfVersionOne = 10
-			if _, err := p.UpTo(ctx, lastOfVersionOne); err != nil {
-				return err
-			}
-
-			// goose has recorded the index migrations without running them.
-			_ = buildIndexesOfSmallTables(ctx, db, d)
-
-			_, err := p.Up(ctx)
-			return err
-		})
+	if progress == nil {
+		progress = ignoreProgress
 	}
 
-	err = retryOnSQLite(ctx, d, up)
-	if isReadOnly(err) && isMigratedBetween(ctx, db, d, newestKnownVersion(d), math.MaxInt64) {
+	err = retryOnSQLite(ctx, d, func() error { return applyAll(ctx, db, d, p, progress) })
+	return wrapError("up", engine.Explain(ctx, d, engine.Pool(db), err))
+}
+
+func ignoreProgress(string) {}
+
+// applyAll implements [Up].
+func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provider, progress func(string)) error {
+	if err := rejectNewerSchema(ctx, db, d); err != nil {
+		return err
+	}
+
+	// Even the migration lock is a write, which a standby or a service's role may not allow.
+	if isUpToDate(ctx, db, d) {
 		return nil
 	}
 
-	return wrapError("up", engine.Explain(ctx, d, engine.Pool(db), err))
+	// On MySQL, prepareToMigrate also creates goose's history table, which must exist before goose reads it.
+	err := prepareToMigrate(ctx, db, d)
+	if errors.Is(err, errNoHistory) {
+		return restoreVersionForOtherTool(ctx, db, d)
+	}
+	if err != nil {
+		return err
+	}
+
+	// This check precedes the lock, which would create its table in the new schema.
+	if err := checkHiddenTables(ctx, db, d); err != nil {
+		return err
+	}
+
+	if err := restoreVersionIfMigrated(ctx, db, d); err != nil {
+		return err
+	}
+
+	// On MySQL, goose takes the migration lock itself; see [mysqlProvider].
+	err = withPostgresLock(ctx, db, d, func() error {
+		if _, err := p.UpTo(ctx, lastOfVersionOne); err != nil {
+			return err
+		}
+
+		// goose has recorded the index migrations without running them.
+		_ = buildIndexesOfSmallTables(ctx, db, d)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	// The builds precede the conversion, so that the previous release can run during them. They and the wait for its
+	// heartbeats can take long, so neither holds the migration lock.
+	if err := buildIndexes(ctx, db, d, progress); err != nil {
+		return fmt.Errorf("build indexes: %w", err)
+	}
+
+	c := &conversion{db: db, d: d, target: secondSchemaVersion, progress: progress}
+	if err := c.awaitStop(ctx); err != nil {
+		return err
+	}
+
+	return withPostgresLock(ctx, db, d, func() error {
+		if err := c.run(ctx); err != nil {
+			return err
+		}
+
+		_, err := p.Up(ctx)
+		return err
+	})
 }
 
 // retryOnSQLite runs fn, and on SQLite retries it after an error.
@@ -118,7 +161,7 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 			return err
 		}
 
-		if isReadOnly(err) {
+		if isReadOnly(err) || errors.Is(err, errProcessesRunning) || errors.Is(err, errNewerSchema) {
 			return err
 		}
 
@@ -135,7 +178,7 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 }
 
 // Down reverts all migrations, newest first. It drops the tables and all messages in them. It also
-// drops the tables of [Throttle].
+// drops the tables of [Throttle]. It ignores heartbeats, so stop the services first.
 func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := newProvider(db, d)
 	if err != nil {
@@ -157,9 +200,18 @@ func revertAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Prov
 	}
 
 	return withPostgresLock(ctx, db, d, func() error {
+		if _, err := p.DownTo(ctx, conversionMigration); err != nil {
+			return explainNewerRelease(err)
+		}
+
+		c := &conversion{db: db, d: d, target: firstSchemaVersion, progress: ignoreProgress}
+		if err := c.run(ctx); err != nil {
+			return err
+		}
+
 		const beforeFirstMigration = 0
 		if _, err := p.DownTo(ctx, beforeFirstMigration); err != nil {
-			return explainNewerRelease(err)
+			return err
 		}
 
 		// The throttle tables are not a numbered migration, so goose has left them. On MySQL, goose has released the
@@ -205,7 +257,8 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 // substituted.
 //
 // On MySQL and MariaDB, the SQL of migration 5 builds its indexes online, and fails if one of them
-// already exists.
+// already exists. Migration 11 uses session variables there, so run the script on one connection. On
+// the other databases, run it in one transaction. The script does not check heartbeats.
 func Print(d dialect.Dialect) (string, error) {
 	tree, err := FS(d)
 	if err != nil {
@@ -224,14 +277,16 @@ func Print(d dialect.Dialect) (string, error) {
 			return "", err
 		}
 
-		// A file has an Up section followed by a Down section. Keep the first, without its goose annotation.
+		// A file has an Up section followed by a Down section. Keep the first, without goose's annotations.
 		up, _, _ := strings.Cut(string(text), "-- +goose Down")
-		up = strings.ReplaceAll(up, "-- +goose Up\n", "")
+		up = gooseAnnotation.ReplaceAllString(up, "")
 		fmt.Fprintf(&out, "-- %s\n%s\n\n", name, strings.TrimSpace(up))
 	}
 
 	return out.String(), nil
 }
+
+var gooseAnnotation = regexp.MustCompile(`(?m)^-- \+goose .*\n`)
 
 var errNoDatabase = errors.New("migrate: the database is nil; pass an open *sql.DB")
 

@@ -154,7 +154,7 @@ func TestD3_PrintMakesTheSameTables(t *testing.T) {
 		text, err := migrate.Print(d.dialect)
 		require.NoError(t, err)
 		require.NotContains(t, text, "goose")
-		require.NotContains(t, text, "DROP")
+		require.NotContains(t, text, "DROP TABLE inbox_messages")
 
 		printed := open(t, driver, dsn, 2)
 		_, err = printed.Exec(text)
@@ -198,7 +198,7 @@ func TestD3_DialectMadeByHand(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), db, byHand))
 		require.NoError(t, check(t, db, byHand))
 		require.NoError(t, migrate.BackTo(t.Context(), db, byHand, 1))
-		require.NoError(t, check(t, db, byHand))
+		require.Error(t, check(t, db, byHand))
 	}
 
 	require.NoError(t, migrate.Down(t.Context(), db, byHand))

@@ -34,7 +34,7 @@ func next(t *testing.T, d dialect.Dialect, name, up string) dialect.Dialect {
 }
 
 // During a rolling deployment or after a rollback, the previous release starts on newer tables.
-// Startup fails only if those tables lack something that it needs.
+// That works until a migration raises the schema version.
 func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -43,7 +43,7 @@ func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 		in := inboxstore.New(work)
 		out := outboxstore.New(work)
 
-		newer := next(t, d.dialect, "00098_compatible.sql", `ALTER TABLE inbox_messages ADD COLUMN added integer; UPDATE inbox_schema SET version = 98;`)
+		newer := next(t, d.dialect, "00098_compatible.sql", `ALTER TABLE inbox_messages ADD COLUMN added integer;`)
 		require.NoError(t, migrate.Up(t.Context(), db, newer))
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect), "a service that migrates at its start")
 		require.NoError(t, in.Check(t.Context()))
@@ -61,11 +61,8 @@ func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 
 		newer = next(t, newer, "00099_incompatible.sql", `ALTER TABLE outbox_messages RENAME COLUMN source TO origin; UPDATE inbox_schema SET version = 99;`)
 		require.NoError(t, migrate.Up(t.Context(), db, newer))
-		require.NoError(t, in.Check(t.Context()), "its own tables are whole")
-		err := out.Check(t.Context())
-		require.ErrorContains(t, err, "the tables are at version 99, but a required table or column is missing")
-		require.ErrorContains(t, err, "source")
-		require.ErrorContains(t, err, "upgrade the library")
+		require.ErrorContains(t, out.Check(t.Context()), "version 99")
+		require.ErrorContains(t, migrate.Up(t.Context(), db, d.dialect), "a newer release has migrated the tables to schema version 99")
 	})
 }
 

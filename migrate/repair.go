@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pressly/goose/v3"
@@ -15,14 +16,15 @@ import (
 
 // Two tables describe the others: inbox_schema holds the schema version, and goose's history lists the applied
 // migrations. A schema-only dump, or a test suite that empties every table, loses their rows. This file restores them
-// from the tables and indexes that exist. It only inserts rows, and only into an empty table.
-
-// firstSchemaVersion is the schema version that the first migration writes.
-const firstSchemaVersion = 1
+// from the tables, columns and indexes that exist. It only inserts rows, and only into an empty table.
 
 var (
-	errIncompleteTables   = errors.New("the version rows are missing, and cannot be restored because the tables are incomplete")
-	errIncompatibleTables = errors.New("the version rows are missing, and cannot be restored because the tables lack a column")
+	// errIncompleteTables is for tables of schema version 1 that lack a part of the first migration. On MySQL, that
+	// migration can complete them.
+	errIncompleteTables = errors.New("the version rows are missing, and cannot be restored because the tables are incomplete")
+
+	// errIncompatibleTables is for tables that no migration can complete.
+	errIncompatibleTables = errors.New("the version rows are missing, and cannot be restored because the tables match no schema version")
 )
 
 // restoreVersionIfMigrated inserts the schema version if it is missing although the history records a migration.
@@ -63,12 +65,35 @@ func restoreVersionForOtherTool(ctx context.Context, db *sql.DB, d dialect.Diale
 	return insertVersion(ctx, conn, d)
 }
 
-// insertVersion inserts the schema version into its empty table, if the first migration is complete.
+// insertVersion inserts the schema version that the tables show into its empty table.
 func insertVersion(ctx context.Context, s querier, d dialect.Dialect) error {
-	if _, err := findAppliedMigrations(ctx, s, d); err != nil {
+	_, schemaVersion, err := findAppliedMigrations(ctx, s, d)
+	if err != nil {
+		return unlessRestored(ctx, s, d, d.Names().Version, err)
+	}
+	return insertIfEmpty(ctx, s, d, d.Names().Version, "(version) SELECT n", []int64{int64(schemaVersion)})
+}
+
+// unlessRestored returns err, the error of inspecting the tables, unless another process has meanwhile restored the rows
+// of the table with the given name. That process goes on to migrate, and the catalog can then omit a table that it
+// changes, or show parts of both schema versions.
+func unlessRestored(ctx context.Context, s querier, d dialect.Dialect, name string, err error) error {
+	if isBuiltInMySQL(d) {
+		_, _ = s.ExecContext(ctx, `COMMIT`) // with autocommit off, the session has an old snapshot
+	}
+
+	table, exists, _ := catalog.LocateTable(ctx, s, d, name)
+	if !exists {
 		return err
 	}
-	return insertIfEmpty(ctx, s, d, d.Names().Version, "(version) SELECT n", []int64{firstSchemaVersion})
+
+	var restored bool
+	_ = s.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM `+table+`)`).Scan(&restored)
+	if restored {
+		return nil
+	}
+
+	return err
 }
 
 // restoreHistory records the applied migrations if goose's history table is empty.
@@ -90,9 +115,9 @@ func restoreHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 		versions := []int64{0}
 		if hasTables {
-			applied, err := findAppliedMigrations(ctx, s, d)
+			applied, _, err := findAppliedMigrations(ctx, s, d)
 			if err != nil {
-				return err
+				return unlessRestored(ctx, s, d, name, err)
 			}
 			versions = append(versions, applied...)
 		}
@@ -101,29 +126,53 @@ func restoreHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	})
 }
 
-// findAppliedMigrations returns the numbers of the migrations whose tables and indexes exist, up to the first that is
-// absent or incomplete. goose can apply that one and the later ones again, because they create only what does not
-// exist. That is not true of the first migration, so it is an error if that one is incomplete.
-func findAppliedMigrations(ctx context.Context, s querier, d dialect.Dialect) (versions []int64, err error) {
+// findAppliedMigrations returns the schema version that the tables show, and the numbers of the migrations whose tables
+// and indexes exist, up to the first that is absent or incomplete. goose can apply that one and the later ones again,
+// because they create only what does not exist.
+//
+// That is not true of the first migration, so it is an error if that one is incomplete. Once migration 11 has begun,
+// the same holds for all that precede it, because they would create tables of schema version 1.
+func findAppliedMigrations(ctx context.Context, s querier, d dialect.Dialect) (versions []int64, schemaVersion int, err error) {
 	migrations, err := readMigrations(d)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if len(migrations) == 0 {
-		return nil, goose.ErrNoMigrations
+		return nil, 0, goose.ErrNoMigrations
 	}
 
-	if err := requireFirstMigration(ctx, s, d, migrations[0]); err != nil {
-		return nil, err
+	converted, schemaVersion, err := findConversion(ctx, s, d)
+	if err != nil {
+		return nil, 0, err
 	}
-	versions = []int64{migrations[0].version}
+
+	lastRequired := migrations[0].version
+	if len(converted) > 0 {
+		lastRequired = lastOfVersionOne
+	}
 
 	// A migration without contents leaves no trace. It counts as applied only if a later one is.
 	var unconfirmed []int64
-	for _, m := range migrations[1:] {
+	for _, m := range migrations {
+		if m.version <= lastRequired {
+			if err := requireMigration(ctx, s, d, m, converted); err != nil {
+				return nil, 0, err
+			}
+			versions = append(versions, m.version)
+			continue
+		}
+
+		if m.version == conversionMigration {
+			if schemaVersion != secondSchemaVersion {
+				break
+			}
+			versions = append(versions, m.version)
+			continue
+		}
+
 		missing, err := m.firstMissing(ctx, s, d)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		if missing != "" || m.hasOtherStatements {
 			break
@@ -136,52 +185,67 @@ func findAppliedMigrations(ctx context.Context, s querier, d dialect.Dialect) (v
 		}
 	}
 
-	return versions, nil
+	return versions, schemaVersion, nil
 }
 
-// requireFirstMigration returns [errIncompleteTables] if a table or an index of the first migration is missing, and
-// [errIncompatibleTables] if a column is.
-func requireFirstMigration(ctx context.Context, s querier, d dialect.Dialect, first migrationContents) error {
+// requireMigration returns an error if a table, a column or an index of m is missing. converted lists the tables that
+// migration 11 has changed since.
+func requireMigration(ctx context.Context, s querier, d dialect.Dialect, m migrationContents, converted []string) error {
 	const incomplete = "%w: %s is missing; create it as migrate.Print or watermill-inbox migrate print shows, or restore the whole schema"
 
-	missing, err := first.firstMissingTable(ctx, s, d)
+	cause := errIncompleteTables
+	if len(converted) > 0 {
+		m.convert(d, converted)
+		cause = errIncompatibleTables
+	}
+
+	missing, err := m.firstMissingTable(ctx, s, d)
 	if err != nil {
 		return err
 	}
 	if missing != "" {
-		return fmt.Errorf(incomplete, errIncompleteTables, missing)
+		return fmt.Errorf(incomplete, cause, missing)
 	}
 
 	// The columns come before the indexes, because a newer release may have changed both.
-	if err := requireColumns(ctx, s, d); err != nil {
+	if err := requireColumns(ctx, s, d, m, converted); err != nil {
 		return err
 	}
 
-	missing, err = first.firstMissingIndex(ctx, s, d)
+	missing, err = m.firstMissingIndex(ctx, s, d)
 	if err != nil {
 		return err
 	}
 	if missing != "" {
-		return fmt.Errorf(incomplete, errIncompleteTables, missing)
+		return fmt.Errorf(incomplete, cause, missing)
 	}
 
 	return nil
 }
 
-// requireColumns returns [errIncompatibleTables] if a store's probe misses a column.
+// requireColumns returns [errIncompatibleTables] if a column of m's tables is missing.
 //
-// A release that raises the schema version also renames a column that a probe reads. The probes therefore keep such
-// tables from getting the first version.
-func requireColumns(ctx context.Context, s querier, d dialect.Dialect) error {
-	for _, file := range []string{"inbox.sql", "outbox.sql"} {
-		queries, err := d.Queries(file)
+// A release that raises the schema version also renames a column, which keeps its tables from getting a lower version.
+func requireColumns(ctx context.Context, s querier, d dialect.Dialect, m migrationContents, converted []string) error {
+	for _, name := range m.tables {
+		columns := m.columns[name]
+
+		// Outside MySQL, migration 11 converts all of its tables or none.
+		if len(converted) > 0 && !isBuiltInMySQL(d) {
+			columns = slices.Concat(columns, addedColumns(d.Names())[name])
+		}
+		if len(columns) == 0 {
+			continue
+		}
+
+		table, _, err := catalog.LocateTable(ctx, s, d, name)
 		if err != nil {
 			return err
 		}
 
-		_, err = s.ExecContext(ctx, queries["probe"])
+		_, err = s.ExecContext(ctx, `SELECT t.`+strings.Join(columns, ", t.")+` FROM `+table+` AS t WHERE 1 = 0`)
 		if d.Classify(err) == dialect.Missing {
-			return fmt.Errorf("%w: %w; if a newer release has migrated the tables, use that release", errIncompatibleTables, err)
+			return fmt.Errorf("%w: %s lacks a column: %w; if a newer release has migrated the tables, use that release", errIncompatibleTables, name, err)
 		}
 		if err != nil {
 			return err

@@ -77,6 +77,7 @@ func TestD3_RepairRecordsOnlyCompleteMigrations(t *testing.T) {
 			each(t, func(t *testing.T, d database) {
 				db := openMigrated(t, d)
 				complete := d.has(t, db)
+				require.NoError(t, migrate.BackTo(t.Context(), db, d.dialect, 10))
 				mustExec(t, db, damage+"; "+emptyVersionTables)
 
 				require.NoError(t, migrate.BackTo(t.Context(), db, d.dialect, afterAllMigrations))
@@ -104,9 +105,11 @@ func TestD3_RepairDoesNotRecordAnUnrecognizedMigration(t *testing.T) {
 
 func TestD3_RepairRejectsAnIncompleteFirstMigration(t *testing.T) {
 	for damage, missing := range map[string]string{
-		`DROP TABLE inbox_failures`:                                  "the table inbox_failures is missing",
-		`DROP INDEX outbox_messages_key`:                             "index outbox_messages_key is missing",
-		`ALTER TABLE inbox_failures RENAME COLUMN attempts TO tries`: "attempts",
+		`DROP TABLE inbox_failures`:                                       "the table inbox_failures is missing",
+		`DROP INDEX outbox_messages_key`:                                  "index outbox_messages_key is missing",
+		`DROP TABLE inbox_schema_routers`:                                 "the table inbox_schema_routers is missing",
+		`ALTER TABLE outbox_messages RENAME COLUMN outage_since TO since`: "outage_since",
+		`ALTER TABLE inbox_failures RENAME COLUMN attempts TO tries`:      "attempts",
 	} {
 		t.Run(damage, func(t *testing.T) {
 			each(t, func(t *testing.T, d database) {
@@ -132,18 +135,17 @@ func TestD3_RepairWithAnInvalidIndex(t *testing.T) {
 		return db
 	}
 
-	t.Run("required", func(t *testing.T) {
+	t.Run("of the first migration", func(t *testing.T) {
 		db := openWithInvalid(t, "inbox_messages_key")
 
 		require.ErrorContains(t, migrate.Up(t.Context(), db, dialect.Postgres), "a valid index inbox_messages_key is missing")
 		require.Zero(t, countRows(t, db, "inbox_schema_history"))
 	})
 
-	t.Run("optional", func(t *testing.T) {
+	t.Run("of an index migration", func(t *testing.T) {
 		db := openWithInvalid(t, "inbox_stored_keyed")
 
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
-		require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
 
 		require.NoError(t, check(t, db, dialect.Postgres))
 		require.Zero(t, countRows(t, db, "pg_index WHERE NOT indisvalid"))

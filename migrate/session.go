@@ -17,6 +17,28 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
+// session is a pool or a connection.
+type session interface {
+	querier
+	txBeginner
+}
+
+// readLatest runs queries that must see the latest commits. On MySQL it runs them in a new transaction. With autocommit
+// off, they would otherwise use an old snapshot, and leave metadata locks that block a migration.
+func readLatest(ctx context.Context, s session, d dialect.Dialect, fn func(querier) error) error {
+	if d.Name != dialect.MySQL.Name {
+		return fn(s)
+	}
+
+	tx, err := s.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+
+	return fn(tx)
+}
+
 // withLockTimeout runs fn, and limits each of its waits for a table lock to a second. While a statement waits for such
 // a lock, the services' statements on that table queue behind it.
 //

@@ -3,8 +3,7 @@
 -- Times are microseconds since the Unix epoch. Each statement commits separately, and is safe to
 -- run again after an interruption.
 --
--- This migration only creates tables, so it does not block running services. A service that cannot
--- use these tables runs without the features that need them.
+-- This migration only creates tables, so it does not block running services.
 --
 -- Three tables serve both the inbox and the outbox. In them, name is a consumer if box is 'inbox',
 -- and a topic if box is 'outbox'.

@@ -1,7 +1,5 @@
 -- +goose Up
 
--- Services work without these indexes, but some statements then read rows that they do not need.
-
 -- Unclaimed messages by due time, with or without an ordering key.
 CREATE INDEX inbox_stored_time ON inbox_stored (consumer, state, due_at, seq) ALGORITHM=INPLACE LOCK=NONE;
 CREATE INDEX outbox_messages_time ON outbox_messages (state, due_at, seq) ALGORITHM=INPLACE LOCK=NONE;

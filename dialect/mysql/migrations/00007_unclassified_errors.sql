@@ -1,7 +1,6 @@
 -- +goose Up
 
--- This migration only creates a table, so it does not block running services. A forwarder that cannot
--- use the table has one count for all classes of publish errors.
+-- This migration only creates a table, so it does not block running services.
 
 -- How many rejections of the outbox row seq were unclassified errors.
 CREATE TABLE IF NOT EXISTS outbox_messages_unclassified (

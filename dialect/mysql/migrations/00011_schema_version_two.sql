@@ -182,9 +182,6 @@ COMMIT;
 SET @watermill_safe_updates = @@sql_safe_updates, @watermill_lock_wait = @@lock_wait_timeout /*M! , @watermill_time = @@max_statement_time */;
 SET SESSION sql_safe_updates = 0, SESSION lock_wait_timeout = 2 /*M! , SESSION max_statement_time = 0 */;
 
-UPDATE inbox_schema SET version = 0 WHERE version = 2;
-COMMIT;
-
 CREATE TABLE IF NOT EXISTS inbox_stored_marks (
     seq         BIGINT PRIMARY KEY,
     canceled_at BIGINT,
@@ -233,10 +230,13 @@ CREATE TABLE IF NOT EXISTS inbox_schema_reports (
     PRIMARY KEY (id)
 ) ENGINE=InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
 
+UPDATE inbox_schema SET version = 0 WHERE version = 2;
+COMMIT;
+
 -- IGNORE retains the side rows of an interrupted run, which may since have changed the messages' states.
-SET @watermill_converted = EXISTS (SELECT 1 FROM information_schema.columns
+SET @watermill_converted = NOT EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('outbox_messages' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages', '.', 1), '`', ''), DATABASE())
-      AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages', '.', -1), '`', '') AND column_name = 'lease_token');
+      AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages', '.', -1), '`', '') AND column_name = 'receipt');
 
 SET @watermill_step = IF(@watermill_converted, '
     INSERT IGNORE INTO outbox_messages_marks (seq, canceled_at, erased_at)
@@ -278,9 +278,9 @@ SET @watermill_step = IF(@watermill_converted, '
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
-SET @watermill_converted = EXISTS (SELECT 1 FROM information_schema.columns
+SET @watermill_converted = NOT EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('inbox_stored' LIKE '%.%', REPLACE(SUBSTRING_INDEX('inbox_stored', '.', 1), '`', ''), DATABASE())
-      AND table_name = REPLACE(SUBSTRING_INDEX('inbox_stored', '.', -1), '`', '') AND column_name = 'lease_token');
+      AND table_name = REPLACE(SUBSTRING_INDEX('inbox_stored', '.', -1), '`', '') AND column_name = 'receipt');
 
 SET @watermill_step = IF(@watermill_converted, '
     INSERT IGNORE INTO inbox_stored_marks (seq, canceled_at, erased_at)

@@ -1,7 +1,6 @@
 -- +goose Up
 
--- This migration only creates tables, so it does not block running services. A service that cannot
--- use these tables runs without the features that need them.
+-- This migration only creates tables, so it does not block running services.
 --
 -- Three tables serve both the inbox and the outbox. In them, name is a consumer if box is 'inbox',
 -- and a topic if box is 'outbox'.

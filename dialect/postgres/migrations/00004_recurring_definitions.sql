@@ -1,7 +1,6 @@
 -- +goose Up
 
--- This migration only creates a table, so it does not block running services. A service that cannot
--- use the table still sends recurring messages.
+-- This migration only creates a table, so it does not block running services.
 
 -- The definition with which each service last ran a recurring message. name is that of the progress
 -- in outbox_messages_schedules, and schedule is the same name without the service. If the expression

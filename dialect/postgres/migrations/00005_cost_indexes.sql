@@ -1,7 +1,6 @@
 -- +goose Up
 
--- Services work without these indexes, but some statements then read rows that they do not need. No
--- statement of an earlier release implies the conditions below, so its plans do not change.
+-- No statement of an earlier release implies the conditions below, so its plans do not change.
 --
 -- These statements block writes while they run. On large tables, first run the statements that
 -- `watermill-inbox check` prints.

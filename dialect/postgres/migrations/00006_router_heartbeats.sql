@@ -1,7 +1,6 @@
 -- +goose Up
 
--- This migration only creates a table, so it does not block running services. A router that cannot
--- use the table runs without a heartbeat.
+-- This migration only creates a table, so it does not block running services.
 
 -- The last heartbeat of each router. consumers is a JSON array of names. purge_lag is in microseconds.
 CREATE TABLE IF NOT EXISTS inbox_schema_routers (

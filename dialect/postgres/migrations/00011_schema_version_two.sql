@@ -27,7 +27,7 @@ END $$;
 
 -- The rules of a row's state. PostgreSQL parses a CHECK again for every statement, but caches a function.
 -- +goose StatementBegin
-CREATE FUNCTION inbox_stored_valid(state text, lease_owner text, lease_token text, lease_until timestamptz, finished_at timestamptz, last_error text)
+CREATE OR REPLACE FUNCTION inbox_stored_valid(state text, lease_owner text, lease_token text, lease_until timestamptz, finished_at timestamptz, last_error text)
 RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
     IF state = 'leased' THEN
@@ -40,7 +40,7 @@ END $$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
-CREATE FUNCTION outbox_messages_valid(state text, lease_owner text, lease_token text, lease_until timestamptz, finished_at timestamptz, last_error text)
+CREATE OR REPLACE FUNCTION outbox_messages_valid(state text, lease_owner text, lease_token text, lease_until timestamptz, finished_at timestamptz, last_error text)
 RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
     IF state = 'leased' THEN

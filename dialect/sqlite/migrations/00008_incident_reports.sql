@@ -1,7 +1,6 @@
 -- +goose Up
 
--- This migration only creates tables, so it does not block running services. A service that cannot
--- use them neither reports these incidents nor ends a crash loop.
+-- This migration only creates tables, so it does not block running services.
 
 -- What the process with the heartbeat id reports besides that heartbeat. forwards is true if it runs
 -- an outbox forwarder, and standalone if it does so without a router. timeouts is a JSON array of the

@@ -7,7 +7,14 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+)
+
+const (
+	controlMigration = 3  // creates the tables for operator controls
+	lastOfVersionOne = 10 // the last migration of schema version 1
 )
 
 func downCommand(app *cli.App) *cobra.Command {
@@ -22,8 +29,15 @@ func downCommand(app *cli.App) *cobra.Command {
 With --all, the command drops the tables, including all messages and deduplication records.
 
 With --to, the command rolls back the migrations after the given number and keeps all
-messages. Rolling back migration 3 ends all pauses, and deletes the marks of canceled and erased
-messages. Rolling back only migration 10 removes the ends of pauses, which then last until a resume.`,
+messages. Stop the processes of this release first.
+
+--to 10 returns to schema version 1, for release b51448da. The command waits up to 25 seconds for
+heartbeats to expire, and fails if a router or forwarder is still running. It prints the GRANT
+statements for the tables that it recreates. Before you start that release, set its Retention,
+because its defaults purge dead messages and deduplication records that this release retains.
+
+Rolling back migration 10 removes the ends of pauses, which then last until a resume. Rolling back
+migration 3 ends all pauses, and deletes the marks of canceled and erased messages.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hasTo := cmd.Flags().Changed("to")
 			switch {
@@ -82,9 +96,17 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return err
 	}
 
+	// The schema version is 0 if migration 11 was interrupted on MySQL. The history does not list it then.
+	schemaVersion, err := db.SchemaVersion(ctx)
+	if err != nil {
+		return err
+	}
+	isConverted := current >= lastOfVersionOne && schemaVersion != nil && *schemaVersion != 1
+	changesSchemaVersion := version <= lastOfVersionOne && (isConverted || current > lastOfVersionOne || db.HistoryIsEmpty(ctx))
+
 	// current is 0 if no migration is recorded, as when another tool created the tables. That does not show that
 	// there is nothing to roll back, so the case is left to migrate.BackTo.
-	if current > 0 && current <= version {
+	if current > 0 && current <= version && !changesSchemaVersion {
 		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
 		return nil
 	}
@@ -97,10 +119,56 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")
 	}
 
+	if changesSchemaVersion {
+		app.Notef("WARNING: set Retention in the earlier release before you start it. By default, it purges deduplication records after 7 days " +
+			"and dead messages after 30 days, which this release retains for 35 days and indefinitely. The same applies to its forward command.")
+	}
+
 	err = app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version)
 	if err != nil {
 		return err
 	}
 
-	return runAndAudit(ctx, app, db, "migrate down", func() error { return migrate.BackTo(ctx, db.DB, db.Dialect, version) })
+	err = runAndAudit(ctx, app, db, "migrate down", func() error {
+		return withProgress(app, func(progress func(string)) error {
+			return migrate.BackToWithProgress(ctx, db.DB, db.Dialect, version, progress)
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	if changesSchemaVersion {
+		return printGrants(ctx, app, db)
+	}
+	return nil
+}
+
+// printGrants prints the GRANT statements for the tables that the reversal of migration 11 has recreated, unless a
+// further rollback has dropped them again.
+func printGrants(ctx context.Context, app *cli.App, db *database.DB) error {
+	if db.Dialect.Name == dialect.SQLite.Name {
+		return nil
+	}
+
+	var grants []string
+	for _, name := range catalog.SideTables(db.Dialect) {
+		table, exists, err := catalog.LocateTable(ctx, db.DB, db.Dialect, name)
+		if err != nil {
+			return err
+		}
+		if exists {
+			grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+table+" TO <role>;")
+		}
+	}
+	if len(grants) == 0 {
+		return nil
+	}
+
+	app.Notef("Before you start the earlier release, grant each service's role access to the recreated tables. " +
+		"Without it, that release ignores pauses and misreports canceled messages.")
+	for _, grant := range grants {
+		app.Notef("%s", grant)
+	}
+	return nil
 }

@@ -4,32 +4,15 @@ package migration
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
-
-// controlMigration is the number of the migration that creates the tables for operator controls.
-const controlMigration = 3
-
-// optionalMigrations lists the migrations that [migrate.Up] skips if the role may not create tables.
-// Each text completes "Services run without it, but".
-var optionalMigrations = map[int64]string{
-	controlMigration: "pause, cancel, reschedule, erase and recurring messages are unavailable",
-	4:                "cannot detect changes to recurring messages",
-	6:                "the console cannot show whether they are running",
-	7:                "unclassified publish errors count toward the limit of 5 rejections",
-	8:                "a crash loop does not end, and the summary omits stopped forwarders, timeouts and some publish errors",
-	9:                "the summary omits hung handlers",
-	10:               "a pause cannot have an end",
-}
 
 // Command returns the migrate command with its subcommands.
 func Command(app *cli.App) *cobra.Command {
@@ -39,12 +22,11 @@ func Command(app *cli.App) *cobra.Command {
 }
 
 func upCommand(app *cli.App) *cobra.Command {
-	var skipIndexes bool
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use:   "up",
 		Short: "Create the tables or apply missing migrations",
 		Args:  cli.NoArgs,
-		Long: `Create the tables or apply missing migrations, then build any missing indexes.
+		Long: `Create the tables or apply missing migrations, and build any missing indexes.
 
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
 schema named by --schema must already exist.
@@ -60,12 +42,15 @@ prints a warning.
 
 On a read-only database, the command succeeds if no migration is pending, and otherwise fails.
 
-An index build on a large table waits for open transactions, such as a backup. With --skip-indexes,
-the command leaves those builds to a later "migrate up". Services can run without the indexes.
+An index build on a large table waits for open transactions, such as a backup. Running services
+continue meanwhile, except on SQLite and Galera.
 
-If the role may not create tables, the command stops before migration 3, 4 or 6 to 10 with a warning, because
-services can run without the later migrations. The exit code is then 0, and the owner of the tables
-must apply them. The exit code is 1 if the resulting schema is incompatible with this release.`,
+Migration 11 is incompatible with earlier releases, so stop their processes first. The command waits
+up to 25 seconds for their heartbeats to expire, and fails if a router or forwarder is still running.
+It cannot detect producers, webhooks or handlers that use Chain. It also fails if another session
+keeps the tables locked. After an interruption, run the command again.
+
+The exit code is 1 if a migration fails, or the resulting schema is incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			// Open the database directly instead of with database.With, so that a missing SQLite file is created.
 			const createFile = true
@@ -82,26 +67,11 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 				if err := migrateUp(ctx, app, db); err != nil {
 					return err
 				}
-				warnIfSkipped(ctx, app, db)
-
-				// Up also succeeds if it has only restored the version of another tool's tables. That tool builds their indexes.
-				applied, err := migrate.Version(ctx, db.DB, db.Dialect)
-				if err != nil {
-					return err
-				}
-				if applied > 0 && !skipIndexes {
-					if err := buildIndexes(ctx, app, db); err != nil {
-						return err
-					}
-				}
 
 				return printStatusAndRequireCompatible(ctx, app, db)
 			})
 		},
 	}
-
-	cmd.Flags().BoolVar(&skipIndexes, "skip-indexes", false, "do not build the indexes of large or busy tables")
-	return cmd
 }
 
 // rejectHidingTables makes the same check as [migrate.Up], but returns a usage error that names this program's flag.
@@ -129,8 +99,16 @@ func migrateUp(ctx context.Context, app *cli.App, db *database.DB) error {
 		}
 	}
 
+	isFirstInstallation := !db.HasVersionTable(ctx)
+
 	return runAndAudit(ctx, app, db, "migrate up", func() error {
-		if err := migrate.Up(ctx, db.DB, db.Dialect); err != nil {
+		err := withProgress(app, func(progress func(string)) error {
+			if isFirstInstallation {
+				progress = nil // its steps are quick, because the tables are empty
+			}
+			return migrate.UpWithProgress(ctx, db.DB, db.Dialect, progress)
+		})
+		if err != nil {
 			return err
 		}
 
@@ -139,49 +117,6 @@ func migrateUp(ctx context.Context, app *cli.App, db *database.DB) error {
 		}
 		return nil
 	})
-}
-
-// warnIfSkipped warns if [migrate.Up] has stopped before an optional migration. Up returns nil in that case, so call
-// warnIfSkipped only after a successful Up: a migration that is still missing was then skipped.
-func warnIfSkipped(ctx context.Context, app *cli.App, db *database.DB) {
-	version, err := migrate.Version(ctx, db.DB, db.Dialect)
-	if err != nil {
-		return // printStatusAndRequireCompatible reports an unreadable history
-	}
-
-	next := version + 1
-	if effect, skipped := optionalMigrations[next]; skipped {
-		app.Notef("WARNING: migration %d was skipped, because this role may not create tables. "+
-			"Services run without it, but %s. The owner of the tables must run: watermill-inbox migrate up",
-			next, effect)
-	}
-}
-
-// buildIndexes announces and builds the missing optional indexes. If the build fails, it only prints the error:
-// deployments can proceed without the indexes, and the status lists the missing ones. It returns an error if it
-// cannot list the missing indexes, or if the build fails after ctx is canceled.
-func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
-	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
-	if err != nil {
-		return err
-	}
-
-	if len(missing) > 0 {
-		effect := "Services can start and run during the build, which waits for open transactions, such as a backup. " +
-			"To build the indexes later, use --skip-indexes."
-		if db.Dialect.Name == dialect.SQLite.Name {
-			effect = "SQLite blocks writes during the build."
-		}
-		app.Notef("Building indexes. %s\n%s", effect, strings.Join(missing, "\n"))
-	}
-
-	err = migrate.BuildIndexes(ctx, db.DB, db.Dialect)
-	if err != nil && ctx.Err() == nil {
-		app.Notef("%v", err)
-		return nil
-	}
-
-	return err
 }
 
 // runAndAudit runs change, which applies or rolls back migrations, and returns its error. It writes an audit line if

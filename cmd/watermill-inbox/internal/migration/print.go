@@ -33,6 +33,9 @@ func printCommand(app *cli.App) *cobra.Command {
 
 This command does not connect to a database. It takes the SQL dialect from --dialect or --dsn.
 
+Apply the SQL on one connection and, except on MySQL and MariaDB, in one transaction. Unlike
+"migrate up", it does not check that the processes of earlier releases have stopped.
+
 On PostgreSQL, the SQL of --throttle blocks writes while it builds its indexes. For a large table,
 apply only its CREATE TABLE statements, then run the statements that "migrate status" prints.`,
 		RunE: func(*cobra.Command, []string) error {

@@ -21,25 +21,24 @@ import (
 
 // This file reports the state of the schema, which has two numbers. The schema version, in the table inbox_schema,
 // says which releases can use the tables. The migration number, in the migration history, is that of the latest
-// applied migration. Most migrations add optional tables and leave the version unchanged, so a schema can be
-// compatible without being up to date.
+// applied migration. A compatible migration leaves the version unchanged.
 
 // schemaJSON is the output of migrate up, down and status.
 type schemaJSON struct {
 	Dialect string `json:"dialect"`
 	Version *int   `json:"version"`         // null if the tables do not exist or have no version row
-	Wanted  int    `json:"wanted"`          // the minimum schema version
+	Wanted  int    `json:"wanted"`          // the schema version that this release requires
 	Current bool   `json:"current"`         // whether the schema is compatible with this release
 	Fault   string `json:"fault,omitempty"` // why the schema is not compatible
 	// Migration is the latest applied migration. It is omitted if another tool created the tables,
 	// the history is empty, or the role cannot read the history.
 	Migration int64 `json:"migration,omitempty"`
-	// MissingIndexes holds the statements that build the missing optional indexes.
+	// MissingIndexes holds the statements that build the missing indexes.
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
 }
 
 // printSchemaStatus prints the schema's status and its missing indexes. compatible reports whether the schema is
-// compatible with this release, even if optional migrations are missing. An incompatible schema is not an error, so
+// compatible with this release. An incompatible schema is not an error, so
 // that the caller decides whether the command fails.
 func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (compatible bool, err error) {
 	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
@@ -48,12 +47,27 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 		return false, err
 	}
 
+	// The indexes can be built before an upgrade, so they are also listed for an earlier version.
+	if s.Version != nil && *s.Version <= s.Wanted {
+		s.MissingIndexes, err = migrate.MissingIndexes(ctx, db.DB, db.Dialect)
+		if err != nil {
+			return false, err
+		}
+	}
+
 	switch {
 	case s.Version == nil:
 		s.Fault = explainMissingVersion(ctx, db)
+	case *s.Version == 0:
+		s.Fault = "Migration 11 or its reversal is running or was interrupted. To complete it, run: watermill-inbox migrate up (or migrate down --to 10)"
+	case *s.Version > s.Wanted:
+		s.Fault = fmt.Sprintf("A newer release has migrated the tables to schema version %d, but this release requires %d. Use that release.",
+			*s.Version, s.Wanted)
 	case *s.Version < s.Wanted:
 		s.Fault = fmt.Sprintf("The schema version is %d, but this release requires %d. Run: watermill-inbox migrate up",
 			*s.Version, s.Wanted)
+	case len(s.MissingIndexes) > 0:
+		s.Fault = "The schema lacks indexes that this release requires."
 	default:
 		problem, err := schemaProblem(ctx, db)
 		if err != nil {
@@ -69,11 +83,6 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 		if err != nil && database.SQLState(err) != database.InsufficientPrivilege {
 			return false, err
 		}
-
-		s.MissingIndexes, err = migrate.MissingIndexes(ctx, db.DB, db.Dialect)
-		if err != nil {
-			return false, err
-		}
 	}
 
 	historyIsEmpty := s.Current && db.HistoryIsEmpty(ctx)
@@ -84,7 +93,7 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 			output.Row(w, "The migration history is empty, as after a schema-only dump. To restore it, run: watermill-inbox migrate up")
 		}
 		if len(s.MissingIndexes) > 0 {
-			output.Row(w, "Indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow.")
+			output.Row(w, "Indexes are missing or incomplete.")
 			output.Row(w,
 				"Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately, with timeouts disabled:")
 			for _, statement := range s.MissingIndexes {
@@ -122,14 +131,14 @@ func (s schemaJSON) summary(latest int) string {
 	switch {
 	case !s.Current:
 		return s.Fault
-	case *s.Version > s.Wanted || s.Migration > int64(latest):
+	case s.Migration > int64(latest):
 		return "The schema was migrated by a newer release and is compatible with this release."
 	case s.Migration > 0 && s.Migration < int64(latest):
 		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up",
 			s.Migration)
 
-	// The migration history is absent or unreadable, or indexes are missing, so the schema may not be up to date.
-	case s.Migration == 0 || len(s.MissingIndexes) > 0:
+	// The migration history is absent or unreadable, so the schema may not be up to date.
+	case s.Migration == 0:
 		return "The schema is compatible with this release."
 	}
 
@@ -180,8 +189,8 @@ func statusCommand(app *cli.App) *cobra.Command {
 		Args:  cli.NoArgs,
 		Long: `Show whether the schema is up to date.
 
-The exit code is 1 if the tables are missing, have no version row, or are incompatible with this
-release.`,
+The exit code is 1 if the tables are missing, have no version row, lack an index, or are
+incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return printStatusAndRequireCompatible(ctx, app, db)

@@ -1,0 +1,340 @@
+package migrate
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/pressly/goose/v3/database"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+)
+
+// Migration 11 converts the tables from schema version 1 to 2. This file runs its statements instead of goose, in order
+// to check the heartbeats between them, to report progress, and to restore the session after a failure.
+
+const (
+	conversionFile      = "00011_schema_version_two.sql"
+	conversionMigration = 11
+	lastOfVersionOne    = conversionMigration - 1
+
+	// interruptedVersion is the schema version while MySQL's tables are partly converted. No release starts on it.
+	interruptedVersion  = 0
+	firstSchemaVersion  = 1
+	secondSchemaVersion = 2
+)
+
+// conversion is one run of migration 11, in either direction.
+type conversion struct {
+	db       *sql.DB
+	d        dialect.Dialect
+	target   int // the schema version to reach
+	progress func(step string)
+
+	// stopped has the heartbeats that awaitStop has seen expire. If it is nil, heartbeats are ignored.
+	stopped heartbeatTimes
+}
+
+// conversionState is what the database says about migration 11. The schema version describes the tables. The history
+// can disagree with it on MySQL, where the two are committed separately.
+type conversionState struct {
+	latestMigration int64
+	schemaVersion   int
+}
+
+// reverts reports whether c runs the migration's Down section.
+func (c *conversion) reverts() bool { return c.target == firstSchemaVersion }
+
+// history returns goose's history table.
+func (c *conversion) history() (database.Store, error) {
+	store, err := database.NewStore(database.Dialect(c.d.Name), gooseTable(c.d, "_history"))
+	if extended, ok := store.(database.StoreExtender); ok && isBuiltInMySQL(c.d) {
+		return mysqlHistory{StoreExtender: extended}, nil
+	}
+	return store, err
+}
+
+// readState reads the current state. If the migration does not apply, it reports the target's schema version and no
+// migration.
+func (c *conversion) readState(ctx context.Context, s session) (conversionState, error) {
+	state := conversionState{schemaVersion: c.target}
+	if _, err := fs.Stat(c.d.Migrations, conversionFile); err != nil {
+		return state, nil //nolint:nilerr // a custom dialect can have other migrations
+	}
+
+	err := readLatest(ctx, s, c.d, func(q querier) error {
+		query := `SELECT coalesce(max(version_id), 0) FROM ` + gooseTable(c.d, "_history")
+		if err := q.QueryRowContext(ctx, query).Scan(&state.latestMigration); err != nil {
+			return err
+		}
+		if state.latestMigration < lastOfVersionOne {
+			return nil
+		}
+
+		version, err := readSchemaVersion(ctx, q, c.d)
+		if version.Valid {
+			state.schemaVersion = min(version.V, secondSchemaVersion)
+			return nil
+		}
+
+		// A role that cannot see the version can still find that the history has nothing to do.
+		if c.isRecorded(state) {
+			return nil
+		}
+		return errors.Join(errors.New("the schema version cannot be read; migrate as the owner of the tables"), err)
+	})
+	return state, err
+}
+
+// isRecorded reports whether the history needs no change.
+func (c *conversion) isRecorded(state conversionState) bool {
+	if c.reverts() {
+		return state.latestMigration < conversionMigration
+	}
+	return state.latestMigration != lastOfVersionOne
+}
+
+// run converts the tables, unless another process has done so. On PostgreSQL, the caller holds the migration lock.
+func (c *conversion) run(ctx context.Context) (err error) {
+	conn, err := c.db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+
+	if c.d.Name == dialect.SQLite.Name && !sqlitetemp.HasDirectory() {
+		if err := sqlitetemp.UseMemory(ctx, conn); err != nil {
+			return err
+		}
+	}
+
+	if isBuiltInMySQL(c.d) {
+		l := mysqlMigrationLock{Names: c.d.Names(), db: c.db}
+		if err := l.SessionLock(ctx, conn); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
+	}
+
+	return c.runWithRetries(ctx, conn)
+}
+
+// runWithRetries repeats an attempt that has failed to get a lock. The delay lets the statements run that have queued
+// behind the attempt. SQLite's callers retry every error; see [retryOnSQLite].
+func (c *conversion) runWithRetries(ctx context.Context, conn *sql.Conn) error {
+	const (
+		maxAttempts = 3
+		retryDelay  = time.Second
+	)
+
+	for attempt := 1; ; attempt++ {
+		err := c.attempt(ctx, conn)
+
+		class := c.d.Classify(err)
+		if class != dialect.LockTimeout && class != dialect.Retryable {
+			return err
+		}
+
+		blockers := describeBlockers(ctx, conn, c.d)
+		if attempt == maxAttempts || c.d.Name == dialect.SQLite.Name {
+			return fmt.Errorf("%w; %s; end the transaction, and migrate again", err, blockers)
+		}
+
+		c.progress("Retrying, because " + blockers)
+		if !timeutil.Sleep(ctx, retryDelay) {
+			return ctx.Err()
+		}
+	}
+}
+
+// attempt runs the migration's section if the tables need it, and updates the history.
+func (c *conversion) attempt(ctx context.Context, conn *sql.Conn) error {
+	state, err := c.readState(ctx, conn)
+	if err != nil {
+		return err
+	}
+
+	var statements []string
+	if state.schemaVersion != c.target {
+		statements, err = c.statements()
+		if err != nil {
+			return err
+		}
+	}
+
+	if len(statements) == 0 && c.isRecorded(state) {
+		return nil
+	}
+
+	if c.d.Name == dialect.MySQL.Name {
+		return c.applyStepwise(ctx, conn, state, statements)
+	}
+
+	err = c.applyInTransaction(ctx, conn, state, statements)
+	if err == nil {
+		return nil
+	}
+
+	if c.d.Name == dialect.SQLite.Name {
+		_ = restoreSession(ctx, conn, `PRAGMA writable_schema = RESET`) // a rollback does not undo the pragma
+	}
+
+	// Another process may have won the race. SQLite has no migration lock, and PostgreSQL's expires if the pool has no
+	// second connection to renew it.
+	state, readErr := c.readState(ctx, conn)
+	if readErr == nil && state.schemaVersion == c.target && c.isRecorded(state) {
+		return nil
+	}
+
+	return err
+}
+
+// applyInTransaction commits the statements together with the history.
+func (c *conversion) applyInTransaction(ctx context.Context, conn *sql.Conn, state conversionState, statements []string) error {
+	tx, err := conn.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+
+	if err := c.execute(ctx, tx, statements); err != nil {
+		return err
+	}
+
+	if !c.isRecorded(state) {
+		if err := c.record(ctx, tx); err != nil {
+			return err
+		}
+	}
+
+	return tx.Commit()
+}
+
+// applyStepwise runs the statements on MySQL, where each commits separately, and then updates the history.
+func (c *conversion) applyStepwise(ctx context.Context, conn *sql.Conn, state conversionState, statements []string) error {
+	err := c.execute(ctx, conn, statements)
+	if err == nil {
+		return c.applyInTransaction(ctx, conn, state, nil)
+	}
+
+	// The section has not reached the statement that restores the session's settings.
+	_ = restoreSession(ctx, conn, `ROLLBACK`, `SET SESSION sql_safe_updates = @watermill_safe_updates,
+		SESSION lock_wait_timeout = @watermill_lock_wait /*M! , SESSION max_statement_time = @watermill_time */`)
+
+	if errors.Is(err, errProcessesRunning) {
+		return err
+	}
+
+	// If the server has rejected the first ALTER TABLE, which is that of the outbox, the tables are unchanged. The
+	// previous release must then be able to restart. After a lost connection, that statement may still be running.
+	if state.schemaVersion == firstSchemaVersion && dberror.MySQLNumber(err) != 0 {
+		unchanged, _ := catalog.HasColumn(ctx, conn, c.d, c.d.Names().Outbox, "receipt")
+		if unchanged {
+			_ = execAndCommit(ctx, conn, c.d.Rewrite(`UPDATE inbox_schema SET version = 1 WHERE version = 0`))
+		}
+	}
+
+	after, readErr := c.readState(ctx, conn)
+	if readErr == nil && after.schemaVersion != interruptedVersion {
+		return err
+	}
+
+	return fmt.Errorf("%w; the tables may be partly converted, and no release starts on them until migrate up or migrate down --to %d succeeds",
+		err, lastOfVersionOne)
+}
+
+// changePattern matches the start of a statement that can take long, also inside one of MySQL's strings.
+var changePattern = regexp.MustCompile(`(?m)^\s*((?:ALTER TABLE|CREATE INDEX(?: IF NOT EXISTS)?|INSERT (?:IGNORE )?INTO|UPDATE) \S+)`)
+
+// execute runs the statements of a section.
+func (c *conversion) execute(ctx context.Context, q querier, statements []string) error {
+	for i, statement := range statements {
+		if change := changePattern.FindStringSubmatch(statement); change != nil {
+			c.progress(fmt.Sprintf("Migration %d, statement %d of %d: %s", conversionMigration, i+1, len(statements), change[1]))
+		}
+
+		if _, err := q.ExecContext(ctx, statement); err != nil {
+			return fmt.Errorf("migration %d, statement %d of %d: %w", conversionMigration, i+1, len(statements), err)
+		}
+
+		// The first statement changes nothing that a rollback would not undo. On PostgreSQL and SQLite it takes the
+		// locks, so no heartbeat can be written between this check and the commit.
+		if i == 0 && c.stopped != nil {
+			if _, err := c.requireNoNewHeartbeat(ctx, q); err != nil {
+				return err
+			}
+		}
+	}
+
+	return nil
+}
+
+// record adds the migration to the history, or removes it.
+func (c *conversion) record(ctx context.Context, tx *sql.Tx) error {
+	history, err := c.history()
+	if err != nil {
+		return err
+	}
+
+	if c.reverts() {
+		return history.Delete(ctx, tx, conversionMigration)
+	}
+
+	// The history has no unique key, and on SQLite another process may have recorded the migration.
+	if err := history.Delete(ctx, tx, conversionMigration); err != nil {
+		return err
+	}
+	return history.Insert(ctx, tx, database.InsertRequest{Version: conversionMigration})
+}
+
+// statements returns the statements of the section to run, with the configured table names. It splits them as goose
+// does: at a semicolon that ends a line, except between the annotations StatementBegin and StatementEnd.
+func (c *conversion) statements() (statements []string, err error) {
+	text, err := fs.ReadFile(c.d.Migrations, conversionFile)
+	if err != nil {
+		return nil, err
+	}
+
+	section, down, _ := strings.Cut(c.d.Rewrite(string(text)), "-- +goose Down")
+	if c.reverts() {
+		section = down
+	}
+
+	var statement strings.Builder
+	inBlock := false
+	for line := range strings.Lines(section) {
+		trimmed := strings.TrimSpace(line)
+
+		switch {
+		case trimmed == "-- +goose StatementBegin":
+			inBlock = true
+		case trimmed == "-- +goose StatementEnd":
+			inBlock = false
+		case !strings.HasPrefix(trimmed, "--"):
+			statement.WriteString(line)
+		}
+
+		sql := strings.TrimSpace(statement.String())
+		if !inBlock && strings.HasSuffix(sql, ";") {
+			statements = append(statements, sql)
+			statement.Reset()
+		}
+	}
+
+	return statements, nil
+}
+
+// readSchemaVersion returns the version in inbox_schema, which is invalid if no row is visible.
+func readSchemaVersion(ctx context.Context, q querier, d dialect.Dialect) (version sql.Null[int], err error) {
+	err = q.QueryRowContext(ctx, d.Rewrite(`SELECT max(version) FROM inbox_schema`)).Scan(&version)
+	return version, err
+}

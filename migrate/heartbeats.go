@@ -1,0 +1,155 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+)
+
+// Routers and forwarders renew a row of inbox_schema_routers every 10 seconds, and leave it to expire when they stop.
+// A process of one schema version must not run on the tables of another, so a conversion waits for those rows.
+
+const (
+	// heartbeatExpiry is the age at which a heartbeat no longer shows a live process, in both schema versions.
+	heartbeatExpiry       = 25 * time.Second
+	heartbeatPollInterval = 500 * time.Millisecond
+)
+
+var errProcessesRunning = errors.New("the schema version cannot change while processes use the tables")
+
+// heartbeat is a row of inbox_schema_routers that has not expired.
+type heartbeat struct {
+	id, name, host string
+	seenAt         int64 // in microseconds since the Unix epoch
+}
+
+// heartbeatTimes maps the IDs of heartbeats to their times.
+type heartbeatTimes map[string]int64
+
+// awaitStop waits until no heartbeat is live, or another process has converted the tables. It fails as soon as a
+// heartbeat is written, which proves that its process is running.
+func (c *conversion) awaitStop(ctx context.Context) error {
+	// A heartbeat from before a change of the database's clock could otherwise look live for much longer.
+	deadline := time.Now().Add(heartbeatExpiry)
+
+	for poll := 0; ; poll++ {
+		state, err := c.readState(ctx, c.db)
+		if err != nil {
+			return err
+		}
+		if state.schemaVersion == c.target {
+			return nil
+		}
+
+		var live []heartbeat
+		err = readLatest(ctx, c.db, c.d, func(q querier) (err error) {
+			live, err = c.requireNoNewHeartbeat(ctx, q)
+			return err
+		})
+		if err != nil {
+			// The heartbeat may be that of a replica which has converted the tables since the state was read.
+			state, readErr := c.readState(ctx, c.db)
+			if readErr == nil && state.schemaVersion == c.target {
+				return nil
+			}
+			return err
+		}
+
+		if len(live) == 0 || time.Now().After(deadline) {
+			return nil
+		}
+
+		if poll == 0 {
+			c.progress(fmt.Sprintf("Waiting up to %s for heartbeats to expire: %s", heartbeatExpiry, nameProcesses(live)))
+		}
+		if !timeutil.Sleep(ctx, heartbeatPollInterval) {
+			return fmt.Errorf("wait for the heartbeats of %s to expire: %w", nameProcesses(live), ctx.Err())
+		}
+	}
+}
+
+// requireNoNewHeartbeat returns the live heartbeats. Its first call remembers them. A later call fails if one of them
+// has been written since.
+func (c *conversion) requireNoNewHeartbeat(ctx context.Context, q querier) ([]heartbeat, error) {
+	live, err := readLiveHeartbeats(ctx, q, c.d)
+	if err != nil {
+		return nil, fmt.Errorf("read the heartbeats: %w", err)
+	}
+
+	if c.stopped == nil {
+		c.stopped = heartbeatTimes{}
+		for _, h := range live {
+			c.stopped[h.id] = h.seenAt
+		}
+	}
+
+	// The error names every live heartbeat, because the other processes may just not have written theirs yet.
+	isNew := func(h heartbeat) bool { return h.seenAt != c.stopped[h.id] }
+	if slices.ContainsFunc(live, isNew) {
+		return nil, fmt.Errorf("%w, and these have a live heartbeat: %s; stop them, and migrate again; "+
+			"producers, webhooks and handlers that use Chain have no heartbeat, and must be stopped too",
+			errProcessesRunning, nameProcesses(live))
+	}
+
+	return live, nil
+}
+
+// readLiveHeartbeats returns the heartbeats that have not expired by the database's clock. It reads only the columns
+// that both schema versions have.
+func readLiveHeartbeats(ctx context.Context, q querier, d dialect.Dialect) (live []heartbeat, err error) {
+	seenAt := `seen_at`
+	var now string
+	switch d.Name {
+	case dialect.SQLite.Name:
+		now = `unixepoch('subsec') * 1000000`
+	case dialect.MySQL.Name:
+		now = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`
+	default:
+		seenAt = `(extract(epoch FROM seen_at) * 1000000)::bigint`
+		now = `extract(epoch FROM statement_timestamp()) * 1000000`
+	}
+
+	query := fmt.Sprintf(`SELECT id, name, host, %[1]s FROM inbox_schema_routers WHERE %[1]s > %[2]s - %[3]d`,
+		seenAt, now, heartbeatExpiry.Microseconds())
+	found, err := q.QueryContext(ctx, d.Rewrite(query)) //nolint:rowserrcheck // sqlrows.Each checks Err
+	if err != nil {
+		return nil, err
+	}
+
+	err = sqlrows.Each(found, func(scan func(...any) error) error {
+		var h heartbeat
+		err := scan(&h.id, &h.name, &h.host, &h.seenAt)
+		live = append(live, h)
+		return err
+	})
+	return live, err
+}
+
+// nameProcesses lists the processes that have written the heartbeats. One process can have several.
+func nameProcesses(heartbeats []heartbeat) string {
+	const maxNames = 20
+
+	var names []string
+	for _, h := range heartbeats {
+		if h.name == "" {
+			names = append(names, fmt.Sprintf("an unnamed process on host %q", h.host))
+			continue
+		}
+		names = append(names, fmt.Sprintf("%q on host %q", h.name, h.host))
+	}
+
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) > maxNames {
+		names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
+	}
+
+	return strings.Join(names, ", ")
+}
