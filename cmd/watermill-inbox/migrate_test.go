@@ -23,20 +23,21 @@ func TestMigrateUpStatusDown(t *testing.T) {
 		require.Contains(t, e.ok(t, "migrate", "up"), "The schema is up to date.")
 	}
 	require.FileExists(t, file)
-	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 1.0, "wanted": 1.0, "migration": 10.0, "current": true}, e.json(t, "migrate", "status"))
+	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 2.0, "wanted": 2.0, "migration": 11.0, "current": true}, e.json(t, "migrate", "status"))
 
 	e.exec(t, `UPDATE inbox_schema SET version = 7`)
-	require.Contains(t, e.ok(t, "migrate", "up"), "migrated by a newer release and is compatible")
-	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 7.0, "wanted": 1.0, "migration": 10.0, "current": true}, e.json(t, "migrate", "status"))
+	for _, command := range []string{"up", "status"} {
+		r = e.run(t, "migrate", command)
+		require.Equal(t, exitFailed, r.code, command)
+		require.Contains(t, r.stdout+r.stderr, "newer release has migrated the tables to schema version 7")
+	}
+
+	e.exec(t, `UPDATE inbox_schema SET version = 2`)
 	e.exec(t, `ALTER TABLE inbox_failures RENAME COLUMN attempts TO tries`)
-	for _, version := range []string{"7", "1"} { // a compatible migration leaves the version as it is
-		e.exec(t, `UPDATE inbox_schema SET version = `+version)
-		for _, command := range []string{"up", "status"} {
-			r = e.run(t, "migrate", command)
-			require.Equal(t, exitFailed, r.code, command)
-			require.Contains(t, r.stdout, "upgrade the library")
-		}
-		require.Contains(t, decode(t, e.run(t, "migrate", "status", "--json").stdout)["fault"], "attempts")
+	for _, command := range []string{"up", "status"} {
+		r = e.run(t, "migrate", command)
+		require.Equal(t, exitFailed, r.code, command)
+		require.Contains(t, r.stdout, "attempts")
 	}
 	e.exec(t, `ALTER TABLE inbox_failures RENAME COLUMN tries TO attempts`)
 
@@ -45,7 +46,7 @@ func TestMigrateUpStatusDown(t *testing.T) {
 		require.Equal(t, exitUsage, r.code, flags)
 		require.Contains(t, r.stderr, "--to")
 		require.Contains(t, r.stderr, "--all")
-		require.EqualValues(t, 10, e.json(t, "migrate", "status")["migration"])
+		require.EqualValues(t, 11, e.json(t, "migrate", "status")["migration"])
 	}
 
 	r = e.run(t, "migrate", "down", "--all")
@@ -71,7 +72,7 @@ func TestMigratePrint(t *testing.T) {
 	require.True(t, strings.HasPrefix(latest, "-- 00002_"), latest)
 	require.Contains(t, e.ok(t, "migrate", "print", "--dialect", "postgres"), latest)
 	require.Contains(t, text, `CREATE TABLE IF NOT EXISTS "app"."out_marks"`)
-	require.Empty(t, e.ok(t, "migrate", "print", "--dialect", "sqlite", "--after", "10"))
+	require.Empty(t, e.ok(t, "migrate", "print", "--dialect", "sqlite", "--after", "11"))
 	require.Equal(t, exitUsage, e.run(t, "migrate", "print").code, "no dialect")
 	require.Equal(t, exitUsage, e.run(t, "migrate", "print", "--dialect", "sqlite", "--schema", "app").code, "SQLite has none")
 }

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"encoding/json"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -8,15 +9,12 @@ import (
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D3: "migrate down --to" preserves all messages and cannot roll back the first migration. The status and check
-// commands then report the missing index.
+// D3: "migrate down --to" preserves all messages and cannot roll back the first migration. The status
+// command then reports the missing index.
 func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	t.Parallel()
 
@@ -28,11 +26,10 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	missing := func() []string {
 		t.Helper()
 		var status struct {
-			Current        bool
 			MissingIndexes []string `json:"missing_indexes"`
 		}
-		tool.json(t, &status, "migrate", "status")
-		require.True(t, status.Current)
+		_, stdout, _ := tool.run(t, "migrate", "status", "--json")
+		require.NoError(t, json.Unmarshal([]byte(stdout), &status))
 		return status.MissingIndexes
 	}
 
@@ -46,43 +43,45 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	require.Equal(t, 2, code)
 	require.Contains(t, stderr, "1 or more")
 
+	code, _, stderr = tool.run(t, "migrate", "down", "--to", "10", "--yes")
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "set Retention in the earlier release")
+	require.Contains(t, stderr, "\nGRANT SELECT, INSERT, UPDATE, DELETE ON public.inbox_stored_marks TO <role>;\n")
+	require.Equal(t, 7, strings.Count(stderr, "GRANT "))
+
 	const statement = `CREATE INDEX CONCURRENTLY IF NOT EXISTS "inbox_messages_handled" ON inbox_messages (recorded_at) WHERE state = 'p'`
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "down", "--to", "1", "--yes")
 		require.Zero(t, code, stderr)
-		require.Contains(t, stdout, "the migrations after number 1 are not applied")
+		require.Contains(t, stdout, "The schema version is 1")
 		require.Contains(t, stdout, "\n"+statement, "a statement has its own line, so it can be copied")
 	}
 
 	fixture.RequireRows(t, db, "inbox_messages", 1)
-	require.NoError(t, inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres)).Check(t.Context()))
-	code, stdout, stderr := tool.run(t, "check")
-	require.Zero(t, code, stderr)
-	require.Contains(t, stdout, statement)
 
 	role, roleDSN := fixture.RestrictedRole(t, db, dsn)
 	_, err = db.Exec(`GRANT SELECT ON inbox_schema TO ` + role)
 	require.NoError(t, err)
-	code, stdout, stderr = tool.on(roleDSN).run(t, "migrate", "status")
-	require.Zero(t, code, "%s%s: the service's own role need not read goose's table", stdout, stderr)
-	require.Contains(t, stdout, statement)
+	code, stdout, stderr := tool.on(roleDSN).run(t, "migrate", "status")
+	require.Equal(t, 1, code, stderr)
+	require.Contains(t, stdout, statement, "the service's own role need not read goose's table")
 
 	_, err = db.Exec(`GRANT ALL ON ALL TABLES IN SCHEMA public TO ` + role)
 	require.NoError(t, err)
 	code, stdout, stderr = tool.on(roleDSN).run(t, "migrate", "up")
-	require.Zero(t, code, "%s%s: a role that may not build it can migrate", stdout, stderr)
-	require.Contains(t, stderr, "must be owner")
+	require.Equal(t, 1, code, stdout)
+	require.Contains(t, stderr, "permission denied")
 	require.Contains(t, missing(), statement)
 	require.Contains(t, strings.Join(missing(), "\n"), "ON outbox_messages", "the indexes of migration 5")
 
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "up")
 		require.Zero(t, code, stderr)
-		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 10).\n", stdout)
+		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 11).\n", stdout)
 		require.Empty(t, missing())
 	}
 
-	_, _, stderr = tool.run(t, "migrate", "down", "--to", "10", "--yes")
+	_, _, stderr = tool.run(t, "migrate", "down", "--to", "11", "--yes")
 	require.Contains(t, stderr, "Nothing to roll back")
 }
 
@@ -112,12 +111,6 @@ func TestD3_CLIOnTablesOfAnotherTool(t *testing.T) {
 
 			code, _, stderr = tool.run(t, "migrate", "status")
 			require.Zero(t, code, stderr)
-
-			code, text, stderr = tool.run(t, "migrate", "print", "--dialect", name, "--after", "1")
-			require.Zero(t, code, stderr)
-
-			_, err = db.Exec(text)
-			require.NoError(t, err, "it may run twice")
 		})
 	}
 }

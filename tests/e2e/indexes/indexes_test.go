@@ -112,8 +112,8 @@ func TestD3_EveryIndexOfTheFileIsBuiltAndChecked(t *testing.T) {
 	})
 }
 
-// D3: Up leaves a large table to BuildIndexes, which several processes can run together.
-func TestD3_LargeOutboxIsIndexedLater(t *testing.T) {
+// D3: Up builds the indexes of a large table, also if several processes run it together.
+func TestD3_LargeOutboxIsIndexed(t *testing.T) {
 	const rows = `(WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 101) SELECT a.n * 1000 + b.n AS n FROM r AS a, r AS b) AS numbers`
 	eachOf(t, everyDialect, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -122,14 +122,10 @@ func TestD3_LargeOutboxIsIndexedLater(t *testing.T) {
 		execute(t, db, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) SELECT n, 'orders', n, `+
 			map[string]string{"sqlite": `'', '{}', 0`, "pq": `repeat('x', 900)::bytea, '{}', now()`, "mysql": `'', '{}', 0`}[d.name]+` FROM `+rows)
 
-		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
-		requireIndexed(t, db, d.dialect, false)
-		require.NotContains(t, strings.Join(missing(t, db, d.dialect), "\n"), "inbox_stored", "the small table is indexed")
-
 		var all sync.WaitGroup
 		for range 2 {
 			pool := open(t, driver, dsn, 1)
-			all.Go(func() { assert.NoError(t, migrate.BuildIndexes(t.Context(), pool, d.dialect)) })
+			all.Go(func() { assert.NoError(t, migrate.Up(t.Context(), pool, d.dialect)) })
 		}
 
 		all.Wait()
@@ -137,7 +133,7 @@ func TestD3_LargeOutboxIsIndexedLater(t *testing.T) {
 	})
 }
 
-// D3: an open transaction blocks neither Up nor, behind a waiting build, other writers. An
+// D3: other writers do not queue behind a build that waits for an open transaction. An
 // interrupted build can be repeated.
 func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 	servers := everyDialect[1:] // SQLite has one writer at a time
@@ -154,7 +150,6 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 			waiting = func() bool {
 				return read(t, service, `SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND state LIKE '%metadata lock'`) != "0"
 			}
-			execute(t, db, `SET SESSION lock_wait_timeout = 77`)
 		}
 
 		upTo4(t, db, d.dialect)
@@ -164,17 +159,9 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 
 		execute(t, slow, fmt.Sprintf(insert, 1, due))
 
-		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
-		require.Equal(t, "10", read(t, db, `SELECT max(version_id) FROM inbox_schema_history`))
-		requireIndexed(t, db, d.dialect, false)
-
-		if d.name == "mysql" {
-			require.Equal(t, "77", read(t, db, `SELECT @@lock_wait_timeout`), "the connection's setting is restored")
-		}
-
 		ctx, interrupt := context.WithCancel(t.Context())
 		built := make(chan error, 1)
-		go func() { built <- migrate.BuildIndexes(ctx, db, d.dialect) }()
+		go func() { built <- migrate.Up(ctx, db, d.dialect) }()
 		testutil.Eventually(t, "the index build to wait for the transaction", waiting)
 
 		execute(t, service, fmt.Sprintf(insert, 2, due))
@@ -183,7 +170,7 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 		require.False(t, hasIndexes(t, db, d.dialect))
 
 		require.NoError(t, slow.Commit())
-		require.NoError(t, migrate.BuildIndexes(t.Context(), db, d.dialect))
+		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		requireIndexed(t, db, d.dialect, true)
 	})
 }
@@ -198,6 +185,7 @@ func TestD3_IndexesOfAPartitionedOutbox(t *testing.T) {
 	execute(t, db, `CREATE SCHEMA app`)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	require.NoError(t, migrate.Up(t.Context(), db, d))
+	require.NoError(t, migrate.BackTo(t.Context(), db, d, 10))
 
 	execute(t, db, `ALTER TABLE app.outbox_messages RENAME TO former;
 		CREATE TABLE app.outbox_messages (LIKE app.former INCLUDING DEFAULTS) PARTITION BY LIST (topic);
@@ -206,7 +194,7 @@ func TestD3_IndexesOfAPartitionedOutbox(t *testing.T) {
 		CREATE TABLE app.acme PARTITION OF app.rest FOR VALUES IN ('acme')`)
 
 	requireIndexed(t, db, d, false)
-	require.NoError(t, migrate.Up(t.Context(), db, d))
+	require.NoError(t, migrate.BuildIndexes(t.Context(), db, d))
 	requireIndexed(t, db, d, true)
 
 	execute(t, db, `DROP TABLE app.former; CREATE TABLE app.later PARTITION OF app.rest DEFAULT`)

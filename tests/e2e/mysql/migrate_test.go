@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -49,14 +48,11 @@ func count(t *testing.T, db *sql.DB, query string) (n int) {
 	return n
 }
 
-// indexed reports whether the library finds the indexes of migration 5.
-func indexed(t *testing.T, db *sql.DB, d dialect.Dialect) (found bool) {
-	work := uow.New(uow.SQL(db), d)
-	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) (err error) {
-		found, err = sqlrun.New(work).HasOptionalIndexes(ctx)
-		return err
-	}))
-	return found
+// indexed reports whether the indexes of migration 5 exist.
+func indexed(t *testing.T, db *sql.DB, d dialect.Dialect) bool {
+	missing, err := migrate.MissingIndexes(t.Context(), db, d)
+	require.NoError(t, err)
+	return len(missing) == 0
 }
 
 // D3: migrations need only one connection.
@@ -74,7 +70,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 10, version)
+		require.EqualValues(t, 11, version)
 		require.True(t, indexed(t, db, d))
 
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
@@ -109,7 +105,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 11, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 12, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: concurrent migrations succeed although half of them are canceled once the first table exists.
@@ -138,7 +134,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 11, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 12, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: MySQL commits after each DDL statement, so a migration can stop halfway. Running it again completes it.
@@ -147,10 +143,11 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 
 	for _, interruption := range [][]string{
-		{`DELETE FROM inbox_schema_history WHERE version_id >= 3`, `DROP TABLE outbox_messages_marks`},
+		{`DELETE FROM inbox_schema_history WHERE version_id >= 3`, `DROP TABLE outbox_messages_schedules`},
 		{`DELETE FROM inbox_schema_history WHERE version_id >= 1`, `DROP TABLE outbox_messages`},
 		{`DELETE FROM inbox_schema_history`, `DROP TABLE inbox_schema`}, // interrupted before the first history row
 	} {
+		require.NoError(t, migrate.BackTo(t.Context(), db, dialect.MySQL, 10))
 		for _, statement := range interruption {
 			_, err := db.Exec(statement)
 			require.NoError(t, err)
@@ -159,7 +156,7 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 		require.NoError(t, check(t, db, dialect.MySQL))
 		require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_schema`))
-		require.Zero(t, count(t, db, `SELECT COUNT(*) FROM outbox_messages_marks`))
+		require.Zero(t, count(t, db, `SELECT COUNT(*) FROM outbox_messages_schedules`))
 	}
 }
 
@@ -208,10 +205,14 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	require.ErrorContains(t, migrate.Up(t.Context(), owner, dialect.MySQL.WithNames(dialect.Names{Schema: "nowhere"})), "create the database first")
 
 	require.NoError(t, migrate.Up(t.Context(), owner, dialect.MySQL))
-	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.MySQL, 1))
-	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "the tables of migration 3 are optional")
-	require.Equal(t, 2, count(t, owner, `SELECT MAX(version_id) FROM inbox_schema_history`))
+	for _, applied := range []int{10, 5} {
+		require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.MySQL, int64(applied)))
+		require.ErrorContains(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
+		require.Equal(t, applied, count(t, owner, `SELECT MAX(version_id) FROM inbox_schema_history`))
+		require.Equal(t, 1, count(t, owner, `SELECT version FROM inbox_schema`), "the previous release can restart")
+	}
 
+	require.NoError(t, migrate.Up(t.Context(), owner, dialect.MySQL))
 	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL))
 	require.ErrorContains(t, migrate.Down(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
 }

@@ -30,6 +30,9 @@ func TestD3_UpRestoresVersionRows(t *testing.T) {
 			var before, after string
 			require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 			require.NoError(t, db.QueryRow(describe).Scan(&before))
+			if name == "both, without table" { // only migration 1 can create the table, and it has those of version 1
+				require.NoError(t, migrate.BackTo(t.Context(), db, dialect.MySQL, 10))
+			}
 			for _, statement := range statements {
 				_, err := db.Exec(statement)
 				require.NoError(t, err)
