@@ -43,6 +43,12 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 		wanted += wantedIndexesSQL(d, throttleFile)
 	}
 
+	ofConversion, err := conversionIndexesSQL(ctx, db, d)
+	if err != nil {
+		return nil, err
+	}
+	wanted += ofConversion
+
 	wanted, err = withLeaseColumn(ctx, db, d, wanted)
 	if err != nil {
 		return nil, err
@@ -56,6 +62,27 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 		return err
 	})
 	return missing, err
+}
+
+// conversionIndexesSQL is like [wantedIndexesSQL] for the indexes of migration 11. It returns "" until that migration
+// has converted both message tables. It creates these indexes itself, so one is missing only if it has been dropped,
+// or a table has been replaced.
+func conversionIndexesSQL(ctx context.Context, db querier, d dialect.Dialect) (string, error) {
+	for _, table := range []string{d.Names().Stored, d.Names().Outbox} {
+		converted, err := catalog.HasColumn(ctx, db, d, table, "erased_at")
+		if err != nil {
+			return "", err
+		}
+		if !converted {
+			return "", nil
+		}
+	}
+
+	text, _ := fs.ReadFile(d.Migrations, conversionFile) // a custom dialect may lack the file
+	up, _, _ := strings.Cut(string(text), "-- +goose Down")
+	up = addKeyPattern.ReplaceAllString(up, "CREATE INDEX $1 ON $2 $3 ALGORITHM=INPLACE LOCK=NONE;")
+
+	return indexRowsSQL(d, up), nil
 }
 
 // withLeaseColumn makes index definitions use the tables' current name for the lease token's column. Migration 11
@@ -127,7 +154,7 @@ func queryCatalog(
 	}
 
 	// The statement lists the wanted indexes in a subquery, which contains this SQL comment as a placeholder for
-	// the indexes of migration 5 and those for throttling.
+	// the indexes of migrations 5 and 11, and those for throttling.
 	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
 	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {
@@ -141,6 +168,9 @@ var (
 	// createIndexPattern captures the name, the table and the rest of the definition of a CREATE INDEX statement.
 	createIndexPattern = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
 
+	// addKeyPattern captures the name, the table and the columns of an index that MySQL adds inside ALTER TABLE.
+	addKeyPattern = regexp.MustCompile(`(?m)^ +ADD KEY ((inbox_stored|outbox_messages)_\w+) (\(.*\))`)
+
 	// lineBreak matches line breaks with their indentation and any comment lines, to put a definition on one line.
 	lineBreak = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
 )
@@ -149,9 +179,13 @@ var (
 // query. The columns are the quoted table, the unquoted index name and the rest of the definition.
 func wantedIndexesSQL(d dialect.Dialect, file string) string {
 	text, _ := fs.ReadFile(d.Migrations, file) // a custom dialect may lack the file
+	return indexRowsSQL(d, string(text))
+}
 
+// indexRowsSQL implements [wantedIndexesSQL] for the text of a file.
+func indexRowsSQL(d dialect.Dialect, text string) string {
 	var list strings.Builder
-	for _, m := range createIndexPattern.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
+	for _, m := range createIndexPattern.FindAllStringSubmatch(d.Rewrite(text), -1) {
 		name := strings.Trim(m[1], "\"`")
 		table := m[2]
 		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")

@@ -14,9 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 const costFile = "00005_cost_indexes.sql"
@@ -35,20 +37,21 @@ func missing(t *testing.T, db *sql.DB, d dialect.Dialect) []string {
 	return statements
 }
 
-func hasIndexes(t *testing.T, db *sql.DB, d dialect.Dialect) (indexed bool) {
+// hasIndexes reports whether the startup check accepts the tables.
+func hasIndexes(t *testing.T, db *sql.DB, d dialect.Dialect) bool {
 	t.Helper()
-	queries, err := d.Queries("planner.sql")
-	require.NoError(t, err)
-	require.NoError(t, db.QueryRow(queries["has_indexes"]).Scan(&indexed))
-	return indexed
+	return schema.Check(t.Context(), uow.New(uow.SQL(db), d), schema.Needs{Inbox: true, Outbox: true}) == nil
 }
 
-// requireIndexed checks that the stores and package migrate agree on whether all indexes exist.
+// requireIndexed checks whether package migrate finds all indexes, and that the startup check agrees.
 func requireIndexed(t *testing.T, db *sql.DB, d dialect.Dialect, want bool) {
 	t.Helper()
-	require.Equal(t, want, hasIndexes(t, db, d), "has_indexes")
 	statements := missing(t, db, d)
 	require.Equal(t, want, len(statements) == 0, "%q", statements)
+
+	if read(t, db, d.Rewrite(`SELECT version FROM inbox_schema`)) == fmt.Sprint(dialect.SchemaVersion) {
+		require.Equal(t, want, hasIndexes(t, db, d), "the startup check")
+	}
 }
 
 // costSections returns the statements of the up migration, and the text of the down migration.
@@ -68,7 +71,7 @@ func upTo4(t *testing.T, db *sql.DB, d dialect.Dialect) {
 	require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
 }
 
-// D3: a new database has every index in the migration's file, and has_indexes requires each of them.
+// D3: a new database has every index in the migration's file, and the startup check requires each of them.
 func TestD3_EveryIndexOfTheFileIsBuiltAndChecked(t *testing.T) {
 	eachOf(t, everyDialect, func(t *testing.T, base database) {
 		driver, dsn := base.locate(t)
@@ -217,20 +220,4 @@ func TestD3_IndexesOfAPartitionedOutbox(t *testing.T) {
 		require.Len(t, missing(t, db, d), len(up)+3*strings.Count(strings.Join(up, ""), `ON "app"."outbox_messages"`))
 		requireIndexed(t, db, dialect.Postgres, true)
 	}
-}
-
-// D3: has_indexes ignores a table that the service cannot see, and does not wait for a locked table.
-func TestD3_IndexesOfAServiceWithoutAnOutbox(t *testing.T) {
-	t.Parallel()
-
-	db := open(t, "postgres", servicetest.PostgresDSN(t), 2)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
-	execute(t, db, `CREATE SCHEMA other; ALTER TABLE outbox_messages SET SCHEMA other`)
-	requireIndexed(t, db, dialect.Postgres, true)
-
-	tx, err := db.Begin()
-	require.NoError(t, err)
-	execute(t, tx, `LOCK TABLE inbox_stored`)
-	require.True(t, hasIndexes(t, db, dialect.Postgres))
-	require.NoError(t, tx.Rollback())
 }

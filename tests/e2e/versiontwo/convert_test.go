@@ -127,3 +127,26 @@ func TestThrottleIndexesSurvive(t *testing.T) {
 		}
 	})
 }
+
+func TestUpRebuildsADroppedIndexOfTheMigration(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, db *database) {
+		require.NoError(t, db.up())
+		for _, index := range []string{"inbox_stored_finished", "inbox_stored_lapsed"} {
+			statement := `DROP INDEX ` + index
+			if db.dialect.Name == dialect.MySQL.Name {
+				statement += ` ON inbox_stored`
+			}
+			db.exec(statement)
+		}
+
+		missing, err := migrate.MissingIndexes(t.Context(), db.DB, db.dialect)
+		require.NoError(t, err)
+		require.Len(t, missing, 2)
+
+		require.NoError(t, db.up())
+
+		missing, err = migrate.MissingIndexes(t.Context(), db.DB, db.dialect)
+		require.NoError(t, err)
+		require.Empty(t, missing)
+	})
+}

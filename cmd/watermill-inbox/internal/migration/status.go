@@ -2,6 +2,7 @@ package migration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -14,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -158,24 +159,19 @@ func Latest(d dialect.Dialect) (latest int) {
 	return latest
 }
 
-// schemaProblem describes a required table or column that is missing, or returns "" if there is
-// none. It ignores PostgreSQL permission errors, so a role that can read only the schema version
-// still gets a status.
-func schemaProblem(ctx context.Context, db *database.DB) (problem string, err error) {
-	for _, file := range []string{"inbox.sql", "outbox.sql"} {
-		queries, err := db.Dialect.Queries(file)
-		if err != nil {
-			return "", err
-		}
+// schemaProblem describes a required table, column or index that is missing, or returns "" if there is
+// none. It ignores missing privileges, so a role that can read only the schema version still gets a status.
+func schemaProblem(ctx context.Context, db *database.DB) (string, error) {
+	err := schema.Check(ctx, db.Inbox.UnitOfWork(), schema.Needs{Inbox: true, Outbox: true})
 
-		// "version" reads the schema version, and "probe" names the columns that the store needs, so it fails if one
-		// is missing.
-		err = backend.Of(db.Inbox.UnitOfWork()).CheckSchema(ctx, queries["version"], queries["probe"])
-		if db.Dialect.Classify(err) == dialect.Missing {
-			return "The schema is incompatible with this release: " + err.Error(), nil
-		}
-		if err != nil && database.SQLState(err) != database.InsufficientPrivilege {
-			return "", err
+	var problems schema.Problems
+	if !errors.As(err, &problems) {
+		return "", err
+	}
+
+	for _, p := range problems {
+		if p.Check == schema.TablesCheck || p.Check == schema.IndexCheck {
+			return "The schema is incompatible with this release: " + p.Cause + "; " + p.Remedy, nil
 		}
 	}
 
