@@ -23,7 +23,8 @@ func TestC4_CompletionWaitsOnlyIfItDelaysNothing(t *testing.T) {
 
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
-		go func() { done <- f.Run(ctx) }()
+		const standalone = false // a standalone forwarder would check the tables of its SQL outbox
+		go func() { done <- f.run(ctx, standalone) }()
 
 		expectLeased := func(want int64, why string) {
 			synctest.Wait()

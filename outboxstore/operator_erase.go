@@ -46,7 +46,7 @@ type Erasure = inbox.Erasure
 //
 // A dry run needs only SELECT privileges.
 //
-// Erase fails if PostgreSQL's row-level security can hide rows of the library's tables from the role.
+// Erase fails if PostgreSQL's row-level security can hide outbox rows or attempts from the role.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
@@ -162,7 +162,8 @@ func (x *eraser) run(ctx context.Context) error {
 // it has erased only a part of the data.
 func (x *eraser) checkAccess(ctx context.Context) error {
 	db := x.operator.eraseSQL
-	if err := erasure.RequireAllRowsVisible(ctx, db.Work()); err != nil {
+	names := db.Work().Dialect().Names()
+	if err := erasure.RequireAllRowsVisible(ctx, db.Work(), names.Outbox, names.Version+"_attempts"); err != nil {
 		return err
 	}
 	if x.DryRun {

@@ -43,6 +43,10 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		"picked(seq, owner)", "picked(seq)",
 		"SELECT seq, owner FROM (SELECT seq, owner,", "SELECT seq FROM (SELECT seq,",
 	)
+
+	// Only the outbox counts unclassified rejections, and stores an outage error with a release.
+	outboxOnly := regexp.MustCompile(`(?m), (o\.)?unclassified$|,\n    (o\.)?outage_\w+ = .*[^,\n]|, error text`)
+
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		outbox, err := d.Load("outbox.sql")
 		require.NoError(t, err)
@@ -61,6 +65,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 			"renew",
 		} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
+			outbox[name] = outboxOnly.ReplaceAllString(outbox[name], "")
 			outbox[name] = keysAfter.ReplaceAllString(outbox[name], "$4")
 			stored[name] = keysAfter.ReplaceAllString(stored[name], "$4")
 			outboxWords := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
