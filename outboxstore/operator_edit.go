@@ -118,7 +118,7 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, change Ed
 	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
 	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
 		var skip any // for the columns that describe the row's state
-		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
+		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})
 	if err != nil {
 		return "", err
