@@ -27,8 +27,8 @@ ORDER BY x.state = 'k', x.id
 ON DUPLICATE REPEAT;
 SELECT JSON_ARRAY(CONVERT(g.id USING utf8mb4)), '' FROM {ids @inbox_new};
 
--- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
--- also identifies the original of each duplicate. Returns n, the row's state and the row's message
+-- For each message that begin_batch skipped, looks up the inbox row with the same ID or idempotency key.
+-- If two rows match, a row that is not leased is preferred. Returns n, the row's state and the row's message
 -- ID for each message. The state is NULL if the row no longer exists.
 --
 -- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.

@@ -90,22 +90,9 @@ CRC32(CONCAT_WS(' ', {1}))
 -- name: purge_numbers
 {purge_numbers};
 
--- Returns the schema version.
--- name: version
-SELECT MAX(version) FROM inbox_schema;
-
 -- Returns the isolation level of the current connection.
 -- name: isolation
 SELECT LOWER(REPLACE(/*!80000 @@transaction_isolation *//*M! @@tx_isolation */, '-', ' '));
-
--- Fails if an inbox table or column is missing. It reads no rows.
--- name: probe
-SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until, m.owner,
-       s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,
-       s.content_type, s.source, s.occurred_at, s.due_at, s.state, s.attempt, s.rejections, s.lease_owner, s.lease_token,
-       s.lease_until, s.last_error, s.finished_at, s.lane,
-       f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at, n.id
-FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f, inbox_stored_numbers AS n WHERE false;
 
 -- Returns a description and a remedy if inbox_messages has no unique index on the message ID.
 -- Partitioning by time causes this, because every unique index must include the partitioning columns.

@@ -39,8 +39,8 @@ WITH {bound}, staged AS (
 SELECT (SELECT CASE count(*) WHEN $4::int THEN 'all' ELSE json_agg(message_id)::text END FROM staged),
        concat(left(set_config('lock_timeout', (SELECT before FROM bound), true), 0), current_schemas(false)::text);
 
--- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
--- also identifies the original of each duplicate. Returns n, the row's state and the row's message
+-- For each message that begin_batch skipped, looks up the inbox row with the same ID or idempotency key.
+-- If two rows match, a row that is not leased is preferred. Returns n, the row's state and the row's message
 -- ID for each message. A message whose row no longer exists is omitted.
 --
 -- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.

@@ -27,7 +27,7 @@ WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::tex
   AND (o.state <> 'leased' OR o.lease_until < now()) IS TRUE
 ORDER BY o.seq FOR UPDATE OF o;
 
--- Like find. Returns each row's sequence number, the state of the inbox row with its message ID, and
+-- Like find_first. Returns each row's sequence number, the state of the inbox row with its message ID, and
 -- the state of the inbox row with its idempotency key. A state is NULL if there is no such row.
 --
 -- Arguments: $1 JSON array of {seq, keyed}. The row's idempotency key counts only if keyed is 1.

@@ -39,10 +39,14 @@ SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
 FROM bound;
 
 -- Returns the state and message ID of the inbox row that has the given message ID or idempotency
--- key. If two rows match, a row that is not leased is preferred. The returned ID tells the caller
--- which earlier message the given one duplicates.
+-- key. If two rows match, a row that is not leased is preferred, because the handler of a leased
+-- row may still fail. The returned ID tells the caller which earlier message the given one duplicates.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
+--
+-- The library runs this lookup when the begin statement could neither insert the inbox row nor see
+-- the conflicting row. That happens if the conflicting row was committed while begin waited for it,
+-- or if it has the same idempotency key but a different message ID.
 -- name: find_first
 SELECT state::text, message_id FROM (
     SELECT state, message_id FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
@@ -66,22 +70,9 @@ SELECT 1 FROM inbox_messages AS m, {by_index}
 WHERE m.consumer = $1 AND m.tenant_id > '' AND m.idempotency_key IS NOT NULL
 ORDER BY m.tenant_id, m.idempotency_key LIMIT 1;
 
--- Returns the schema version.
--- name: version
-SELECT max(version) FROM inbox_schema;
-
 -- Returns the isolation level of the current transaction.
 -- name: isolation
 SELECT current_setting('transaction_isolation');
-
--- Fails if an inbox table or column is missing. It reads no rows.
--- name: probe
-SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until,
-       s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,
-       s.content_type, s.source, s.occurred_at, s.due_at, s.state, s.attempt, s.rejections, s.lease_owner, s.lease_token,
-       s.lease_until, s.last_error, s.finished_at,
-       f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
-FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f WHERE false;
 
 -- Checks inbox_messages for harmful schema changes: a missing unique index on the message ID, and
 -- idempotency keys that are unique only within a partition. Returns one row per problem, with its

@@ -19,8 +19,8 @@ ORDER BY value ->> 'n'
 ON CONFLICT DO NOTHING
 RETURNING json_array(message_id), '';
 
--- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
--- also identifies the original of each duplicate. Returns n, the row's state and the row's message
+-- For each message that begin_batch skipped, looks up the inbox row with the same ID or idempotency key.
+-- If two rows match, a row that is not leased is preferred. Returns n, the row's state and the row's message
 -- ID for each message. The state is NULL if the row no longer exists.
 --
 -- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.

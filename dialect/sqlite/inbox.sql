@@ -51,10 +51,6 @@ SELECT 1 FROM inbox_messages
 WHERE consumer = ?1 AND tenant_id > '' AND idempotency_key IS NOT NULL
 ORDER BY tenant_id, idempotency_key LIMIT 1;
 
--- Returns the schema version.
--- name: version
-SELECT max(version) FROM inbox_schema;
-
 -- Returns the isolation level of the current transaction, which is always serializable on SQLite.
 -- name: isolation
 SELECT 'serializable';
@@ -63,12 +59,3 @@ SELECT 'serializable';
 -- lock. Zero means that it does not wait.
 -- name: patience
 SELECT timeout FROM pragma_busy_timeout;
-
--- Fails if an inbox table or column is missing. It reads no rows.
--- name: probe
-SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until,
-       s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,
-       s.content_type, s.source, s.occurred_at, s.due_at, s.state, s.attempt, s.rejections, s.lease_owner, s.lease_token,
-       s.lease_until, s.last_error, s.finished_at,
-       f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
-FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f WHERE false;
