@@ -8,9 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/internal/compat/backlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -27,25 +29,36 @@ func TestD3_BacklogOfRelease20a0752(t *testing.T) {
 	}
 }
 
-// D4: a dialect copied from the release of row format 1 supports retry, blocking, give up, edit and replay.
-func TestD4_DialectOfRelease20a0752(t *testing.T) {
-	d := dialect.SQLite
-	d.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
-	require.Empty(t, d.Unknown())
+// D3: a router does not start on the tables of an earlier release. After the migration, it delivers their messages.
+func TestD3_UnmigratedTablesAreRejected(t *testing.T) {
+	for driver, d := range map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres} {
+		for dump, writer := range map[string]backlog.Writer{"20a0752": backlog.Release20a0752, "b51448da/backlog": backlog.Current} {
+			t.Run(driver+"/"+dump, func(t *testing.T) {
+				db := openEmpty(t, driver)
+				backlog.Restore(t, db, d, "testdata/"+dump+"/"+driver+".sql")
+				work := uow.New(uow.SQL(db), d)
 
-	t.Run("new messages", func(t *testing.T) {
-		db := openEmpty(t, "sqlite")
-		require.NoError(t, migrate.Up(t.Context(), db, d))
-		work := uow.New(uow.SQL(db), d)
-		backlog.Fill(t, work)
-		backlog.Verify(t, work, backlog.Current)
-	})
+				published := &fake.Publisher{}
+				r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: published}, nil)
+				require.NoError(t, err)
+				require.ErrorContains(t, r.Run(t.Context()), "migrate up")
+				require.Empty(t, published.IDs())
 
-	t.Run("messages of that release", func(t *testing.T) {
-		db := openEmpty(t, "sqlite")
-		backlog.Restore(t, db, d, "testdata/20a0752/sqlite.sql")
-		backlog.Verify(t, uow.New(uow.SQL(db), d), backlog.Release20a0752)
-	})
+				upgrade(t, db, d)
+				backlog.Verify(t, work, writer)
+			})
+		}
+	}
+}
+
+// The samples must pass their own checks, or a dump of this release would be useless.
+func TestD3_BacklogOfThisRelease(t *testing.T) {
+	db := openEmpty(t, "sqlite")
+	upgrade(t, db, dialect.SQLite)
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+
+	backlog.Fill(t, work)
+	backlog.Verify(t, work, backlog.Current)
 }
 
 func openEmpty(t *testing.T, driver string) *sql.DB {

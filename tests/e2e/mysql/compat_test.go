@@ -2,9 +2,6 @@ package mysql_test
 
 import (
 	"database/sql"
-	"os"
-	"path/filepath"
-	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,9 +27,6 @@ func TestD3_ControlsOfReleaseF43aed7(t *testing.T) {
 	controls.Verify(t, dialect.MySQL, func(t *testing.T) *sql.DB { return restoreDump(t, "f43aed7") })
 }
 
-// expressionDefault matches a default that MariaDB dumps without the parentheses that MySQL requires.
-var expressionDefault = regexp.MustCompile(`DEFAULT (timestampdiff\(.*\))`)
-
 // restoreDump returns a migrated copy of the database that a release has filled.
 func restoreDump(t *testing.T, release string) *sql.DB {
 	dsn := servicetest.MySQLDSN(t)
@@ -40,11 +34,7 @@ func restoreDump(t *testing.T, release string) *sql.DB {
 	require.NoError(t, err)
 	defer loader.Close()
 
-	dump, err := os.ReadFile("../../compat/testdata/" + release + "/mariadb.sql")
-	require.NoError(t, err)
-	portable := filepath.Join(t.TempDir(), "dump.sql")
-	require.NoError(t, os.WriteFile(portable, expressionDefault.ReplaceAll(dump, []byte("DEFAULT ($1)")), 0o600))
-	backlog.Restore(t, loader, dialect.MySQL, portable)
+	backlog.Restore(t, loader, dialect.MySQL, "../../compat/testdata/"+release+"/mariadb.sql")
 
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)

@@ -71,7 +71,7 @@ func (s *service) verifyPauses(keyReserved []sample) {
 	s.run(func() {
 		s.send("first", late)
 		s.drain(activeHandlers...)
-		s.awaitNoRows(`outbox_messages WHERE state <> 'forwarded' AND topic = '` + activeTopic + `'`)
+		s.awaitNoRows(`outbox_messages WHERE state NOT IN ('forwarded', 'canceled') AND topic = '` + activeTopic + `'`)
 	})
 	s.requireEffects(where(func(s sample) bool { return s.unfinished() && slices.Contains(activeHandlers, s.handler) }))
 	assert.Equal(s.t, []string{"due"}, s.published.all())
@@ -135,7 +135,7 @@ func (s *service) verifyTicks() {
 	s.run(func() {
 		// One transaction appends all missed ticks.
 		assert.Eventually(s.t, func() bool { return slices.Contains(s.published.all(), want[len(want)-1]) }, timeout, poll, "lost=1")
-		s.awaitNoRows(`outbox_messages WHERE state <> 'forwarded'`)
+		s.awaitNoRows(`outbox_messages WHERE state NOT IN ('forwarded', 'canceled')`)
 	})
 	assert.Equal(s.t, want, s.published.all())
 }

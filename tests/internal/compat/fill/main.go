@@ -5,31 +5,18 @@
 //	go run ./tests/internal/compat/fill sqlite > schema-1.sqlite.sql
 //	go run ./tests/internal/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
 //
-// With -backlog it stores the messages of package backlog instead. To regenerate row format 1, copy tests/internal/compat into a
-// checkout of that release, delete controls.go, identities.go and incidents.go in fill, and run:
+// A flag selects the samples of one package instead: -backlog, -incidents, -leftovers, -origins or -throttled.
 //
 //	go run ./tests/internal/compat/fill -backlog sqlite > sqlite.sql
 //	go run ./tests/internal/compat/fill -backlog postgres://… > postgres.sql
 //	go run ./tests/internal/compat/fill/*.go -backlog 'USER@tcp(HOST:PORT)/DATABASE' > mariadb.sql   # needs mariadb-dump
 //
-// With -controls it stores the messages of package controls. Regenerate row format 2 in the same way,
-// but keep fill/controls.go.
-//
-// With -identities it stores the messages of package identities. Row format 3 has a directory for each of the three
-// flags. To regenerate them, delete only fill/incidents.go and identities/verify*.go.
-//
-// With -incidents it stores the messages of package incidents. Row format 4 has a directory for each of the four flags.
-//
-// With -throttled it stores the messages of package throttled. For a release without throttling, also delete
-// fill/throttled.go.
-//
-// With -origins it stores the messages of package origins. For a release before schema 9, also delete fill/origins.go.
-//
-// With -leftovers or -rewrites it stores the messages of those packages. For a release before schema 10, also delete
-// fill/leftovers.go and fill/rewrites.go.
-//
 // The fills -controls, -identities and -rewrites use middlewares that change IDs, so they run only up to release H
 // of docs/upgrade-notes.md.
+//
+// The fills read the tables, so they depend on the schema. To regenerate an existing dump, take tests/internal/compat
+// from the commit that added the dump, and copy it into a checkout of the dump's release. Delete the files in fill
+// whose packages do not compile there. Row format 3 also needs identities/verify*.go deleted.
 //
 // A release has no directory for a flag whose format is that of the previous release.
 package main

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fill stores the samples in empty tables. Run it with a release of row format 4.
+// Fill stores the samples in empty tables.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
 	s.fillCrashed(dead)
@@ -28,7 +28,7 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 		for range 3 {
 			activity.RecordTimeout(s.work, compensated.name)
 		}
-		s.awaitRows(1, `inbox_schema_reports WHERE timeouts <> '[]'`)
+		s.awaitRows(1, `inbox_schema_routers WHERE timeouts <> '[]'`)
 	})
 	require.Subset(t, contents(compensated), s.hooks) // Verify and Verify0022c50e check whether the hook has run
 	s.fillCrashed(slices.Concat(belowLimit, atLimit))
@@ -53,7 +53,7 @@ func (s *service) fillCrashed(all []sample) {
 		for range sample.leases {
 			s.crash(sample)
 		}
-		s.awaitRows(1, fmt.Sprintf(`inbox_stored JOIN inbox_stored_expiries USING (seq) WHERE message_id = '%s' AND leases = %d`, sample.name, sample.leases))
+		s.awaitRows(1, fmt.Sprintf(`inbox_stored WHERE message_id = '%s' AND expired_leases = %d`, sample.name, sample.leases))
 	}
 }
 
@@ -61,8 +61,8 @@ func (s *service) fillOutbox() {
 	_, err := s.out.AppendOwn(s.ctx, outboxstore.Envelope{Topic: topic, Message: newMessage(unpublished)})
 	require.NoError(s.t, err)
 	s.forward(unavailableBroker{}, func() {
-		s.awaitRows(1, `outbox_messages_errors`)
-		s.awaitRows(1, `inbox_schema_reports WHERE standalone`)
+		s.awaitRows(1, `outbox_messages WHERE outage_error IS NOT NULL`)
+		s.awaitRows(1, `inbox_schema_routers WHERE standalone`)
 	})
 }
 
@@ -72,7 +72,7 @@ func (s *service) fillErased() {
 		_, err := s.in.Erase(s.ctx, e)
 		require.NoError(s.t, err)
 	}
-	s.awaitRows(2, `inbox_stored_marks`)
+	s.awaitRows(2, `inbox_stored WHERE erased_at IS NOT NULL`)
 }
 
 const brokerError = "connection refused"

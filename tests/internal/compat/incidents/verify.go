@@ -88,7 +88,7 @@ func (s *service) verifyCounts() {
 }
 
 func (s *service) verifyReports() {
-	heartbeats, err := activity.NewHeartbeatTable(s.work).ReadWithReports(s.ctx)
+	heartbeats, err := activity.NewHeartbeatTable(s.work).Read(s.ctx)
 	require.NoError(s.t, err)
 	require.Len(s.t, heartbeats, 2)
 	assert.Equal(s.t, &activity.Report{Forwards: true, Standalone: true, Timeouts: []string{}}, heartbeats[0].Report)

@@ -3,7 +3,6 @@ package leftovers
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,55 +30,16 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s.fillBothQueues()
 	s.store(pendingAfterCancel, pendingAfterErase)
 	s.withdraw(canceled, erased)
-	s.fillStaleMarks()
 
 	require.ElementsMatch(t, payloads(refunded, refundedAccepted, retainedDead), s.hooks)
 }
 
-// These messages are deleted, and leave their marks behind.
-const (
-	deletedCanceled      = "deleted after a cancellation"
-	deletedErased        = "deleted after an erasure"
-	otherDeletedCanceled = "also deleted after a cancellation"
-	otherDeletedErased   = "also deleted after an erasure"
-	orphanCanceled       = "deleted after a cancellation, number unused"
-	orphanErased         = "deleted after an erasure, number unused"
-)
-
-// fillFinished withdraws the messages that fillStaleMarks deletes. Their marks must be older than the finished messages.
 func (s *service) fillFinished() {
-	s.withdraw(deletedCanceled, deletedErased)
-	s.withdraw(otherDeletedCanceled, otherDeletedErased)
-	s.withdraw(orphanCanceled, orphanErased)
-
 	s.store(finishedAfterCancel, finishedAfterErase)
 	s.run([]string{billing}, func() {
 		s.awaitRows(0, "inbox_stored WHERE finished_at IS NULL")
 		s.awaitRows(0, "outbox_messages WHERE finished_at IS NULL")
 	})
-}
-
-// fillStaleMarks deletes rows like the purge of a release that knows no marks. It moves some of their marks to other
-// rows, which has the same result as a reused row number, for example after a restore.
-func (s *service) fillStaleMarks() {
-	successors := map[string]string{
-		deletedCanceled:      finishedAfterCancel,
-		deletedErased:        finishedAfterErase,
-		otherDeletedCanceled: pendingAfterCancel,
-		otherDeletedErased:   pendingAfterErase,
-	}
-
-	for _, table := range []string{"inbox_stored", "outbox_messages"} {
-		seqOf := func(id string) string { return fmt.Sprintf("(SELECT seq FROM %s WHERE message_id = '%s')", table, id) }
-		for deleted, successor := range successors {
-			s.exec(fmt.Sprintf("UPDATE %s_marks SET seq = %s WHERE seq = %s", table, seqOf(successor), seqOf(deleted)))
-		}
-		s.exec("DELETE FROM " + table + " WHERE message_id LIKE '%deleted after%'")
-	}
-
-	if s.in.UnitOfWork().Dialect().Name == dialect.MySQL.Name {
-		s.exec("DELETE FROM outbox_messages_ids WHERE seq NOT IN (SELECT seq FROM outbox_messages)")
-	}
 }
 
 func (s *service) fillRefunded() {
@@ -128,18 +88,15 @@ func (s *service) fillRetained() {
 func (s *service) fillPauses() {
 	const shortPause = 5 * time.Second // ends before the time to which backlog.Restore shifts the dump
 
-	s.pause(timedPause, pauseLength)
-	s.pause(endlessPause, shortPause)
-
-	// An earlier release resumes and pauses again, without touching the table of ends.
-	s.exec("UPDATE inbox_schema_pauses SET paused_at = (SELECT min(ends_at) FROM inbox_schema_pause_ends) WHERE name = '" + endlessPause + "'")
+	s.pause(timedPause, time.Now().Add(pauseLength))
+	s.pause(endlessPause, time.Time{})
 
 	s.run([]string{timedPause, endlessPause}, func() {
 		s.send(timedPause, timedPause)
 		s.send(endlessPause, endlessPause)
 	})
 
-	s.pause(endedPause, shortPause)
+	s.pause(endedPause, time.Now().Add(shortPause))
 	s.accept(endedPause, endedPause)
 	for _, name := range pauseNames {
 		s.append(name, name)
@@ -147,8 +104,8 @@ func (s *service) fillPauses() {
 }
 
 // pause pauses both the consumer and the outbox topic.
-func (s *service) pause(name string, length time.Duration) {
-	p := inbox.Pause{Name: name, By: operator, Reason: reason, Until: time.Now().Add(length)}
+func (s *service) pause(name string, until time.Time) {
+	p := inbox.Pause{Name: name, By: operator, Reason: reason, Until: until}
 
 	_, err := s.in.Pause(s.ctx, p)
 	require.NoError(s.t, err)

@@ -43,7 +43,7 @@ func (s *service) verifyPauses() {
 	require.Equal(s.t, []string{endedPause}, s.publishedOf(pauseNames...))
 
 	// A day passes.
-	s.exec("UPDATE inbox_schema_pause_ends SET ends_at = paused_at WHERE name = '" + timedPause + "'")
+	s.exec("UPDATE inbox_schema_pauses SET ends_at = paused_at WHERE name = '" + timedPause + "'")
 	s.run(pauseNames, func() { s.awaitFinished(timedPause) })
 	require.Equal(s.t, payloads(endedPause, timedPause), s.effects)
 	require.Equal(s.t, []string{endedPause, timedPause}, s.publishedOf(pauseNames...))
@@ -93,13 +93,7 @@ func (s *service) verifyRetained() {
 }
 
 func (s *service) verifyMarks() {
-	const (
-		currentMarks = 2
-		staleMarks   = 4
-		orphanMarks  = 2
-	)
-	s.awaitRows(currentMarks+staleMarks+orphanMarks, "inbox_stored_marks")
-	s.awaitRows(currentMarks+staleMarks+orphanMarks, "outbox_messages_marks")
+	s.requireMarkedRows()
 
 	pending := []string{pendingAfterCancel, pendingAfterErase}
 	for _, id := range pending {
@@ -117,17 +111,23 @@ func (s *service) verifyMarks() {
 	s.requireFound(canceled, "canceled", "canceled")
 	s.requireFound(erased, "canceled", "canceled")
 
-	// A purge deletes the marks without a row. The rows are too young for it.
+	// The rows are too young for a purge.
 	_, err := s.in.Purge(s.ctx, inboxstore.Retention{Processed: time.Hour, Stored: time.Hour}, 100)
 	require.NoError(s.t, err)
-	s.awaitRows(0, "inbox_stored_marks WHERE seq NOT IN (SELECT seq FROM inbox_stored)")
-
 	_, err = s.out.Purge(s.ctx, outboxstore.PurgePolicy{Forwarded: time.Hour})
 	require.NoError(s.t, err)
-	s.awaitRows(0, "outbox_messages_marks WHERE seq NOT IN (SELECT seq FROM outbox_messages)")
 
+	s.requireMarkedRows()
 	s.requireFound(canceled, "canceled", "canceled")
 	s.requireFound(erased, "canceled", "canceled")
+}
+
+// requireMarkedRows checks that only the samples canceled and erased have columns that say so.
+func (s *service) requireMarkedRows() {
+	for _, table := range []string{"inbox_stored", "outbox_messages"} {
+		s.awaitRows(2, table+" WHERE state = 'canceled'")
+		s.awaitRows(1, table+" WHERE erased_at IS NOT NULL")
+	}
 }
 
 // requireFound checks the state of a message in both boxes, and that only the sample erased counts as erased.

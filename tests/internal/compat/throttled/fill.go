@@ -60,7 +60,7 @@ func (s *service) expirePaused() {
 	require.NoError(s.t, err)
 	_, err = subscriber.Subscribe(s.ctx, intakeOf(export))
 	require.NoError(s.t, err)
-	s.await("state = 'accepted' AND last_error IS NULL AND seq IN (SELECT seq FROM inbox_stored_expiries)", intakePaused)
+	s.await("state = 'accepted' AND last_error IS NULL AND expired_leases IS NOT NULL", intakePaused)
 	require.NoError(s.t, subscriber.Close())
 	s.pauseIntake()
 }
