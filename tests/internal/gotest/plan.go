@@ -25,7 +25,7 @@ var (
 	extendedOnly = []string{
 		// costs, compatibility and the models
 		"tests/compat", "tests/e2e/allocations", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns",
-		"tests/e2e/statements",
+		"tests/e2e/statements", "tests/e2e/upgrade",
 		// MariaDB, Kafka, and other drivers and versions
 		"tests/e2e/mysql", "tests/e2e/kafka", "router/kafka", "router/rabbitmq/amqpv3", "uow/pgxuow", "uow/wmsqlv4",
 		// features that other packages also test, here in compiled programs
@@ -66,7 +66,7 @@ var (
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
 		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/incident", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
 		"tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/e2e/search", "tests/e2e/statements",
-		"tests/internal/gotest",
+		"tests/e2e/upgrade", "tests/internal/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
 	// The race detector makes them three to four times as expensive, and other packages run the same library code with it.
@@ -123,7 +123,7 @@ func matchAny(testsByPackage map[string][]string) string {
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.
 var slowFirst = []string{
-	"tests/storetest", "router", "tests/e2e/amqp", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "tests/e2e/retries",
+	"tests/storetest", "router", "tests/e2e/amqp", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/upgrade", "tests/e2e/install", "tests/e2e/retries",
 	"tests/e2e/control", "tests/e2e/inbox", "tests/e2e/lifecycle", "tests/e2e/paths", "tests/e2e/outbox", "console", "tests/e2e/cost", "tests/e2e/health", "uow/wmsqlv4",
 	"tests/e2e/postgres", "tests/e2e/rabbitmq", "tests/e2e/kafka", "tests/e2e/faults", "tests/e2e/cli", "tests/compat", "outboxstore", "tests/e2e/invisible",
 	"tests/docs", "migrate", "cmd/watermill-inbox", "examples/orders", "uow/pgxuow", "tests/e2e/wakeup", "middleware",
@@ -132,5 +132,5 @@ var slowFirst = []string{
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
 var neverRerun = []string{
 	"tests/e2e/ambient", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns", "tests/e2e/retries",
-	"tests/e2e/statements",
+	"tests/e2e/statements", "tests/e2e/upgrade",
 }
