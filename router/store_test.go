@@ -2,7 +2,6 @@ package router_test
 
 import (
 	"context"
-	"io/fs"
 	"sync"
 	"testing"
 
@@ -61,44 +60,6 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 			}
 
 			assert.Equal(t, 1, runs)
-		})
-	}
-}
-
-// withoutRetries is a dialect's directory without retry.sql.
-type withoutRetries struct{ fs.FS }
-
-func (w withoutRetries) Open(name string) (fs.File, error) {
-	if name == "retry.sql" {
-		return nil, fs.ErrNotExist
-	}
-	return w.FS.Open(name)
-}
-
-// A22: the router warns if the dialect cannot store failed messages.
-func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
-	db := openSQLite(t)
-	custom := dialect.SQLite
-	custom.SQL = withoutRetries{custom.SQL}
-
-	for name, c := range map[string]struct {
-		dialect  dialect.Dialect
-		warnings int
-	}{
-		"with retry.sql":    {dialect: dialect.SQLite},
-		"without retry.sql": {dialect: custom, warnings: 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			store := inboxstore.New(uow.New(uow.SQLX(db), c.dialect))
-			b := newBench(t, func(cfg *router.Config) {
-				*cfg = router.Config{Inbox: store, AcceptWarnings: []string{"dialect_lacks_retry_queue"}}
-			})
-			b.AddConsumerHandler("h", "in", &partitionedBroker{name: "nats.Subscriber"}, doNothing)
-
-			b.requireStartup(t)
-
-			warnings := b.log.Count("info", "WARNING: the dialect cannot store failed messages", "retry.sql")
-			assert.Equal(t, c.warnings, warnings, b.log)
 		})
 	}
 }

@@ -187,7 +187,7 @@ func TestAcceptWarnings(t *testing.T) {
 	})
 
 	t.Run("unknown names", func(t *testing.T) {
-		for _, name := range []string{"max_attempts", "", "indexes_missing"} {
+		for _, name := range []string{"max_attempts", "", "connection_pool_churn"} {
 			_, err := router.New(prepareBench(strict("inbox_off_for_broker", name)).cfg, nil)
 			assert.ErrorContains(t, err, fmt.Sprintf("AcceptWarnings[1] %q is not", name))
 		}

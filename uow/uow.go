@@ -82,9 +82,8 @@ func (w *UnitOfWork) loadQueries() {
 
 	// The table resolver protects the stores from a change of search_path. It is needed only if the configured table
 	// names have no schema.
-	if names := w.dialect.Names(); names.Schema == "" {
+	if w.dialect.Names().Schema == "" {
 		w.tables.schemasQuery = database["tables"]
-		w.tables.marksTableOf = marksTables(names)
 	}
 }
 

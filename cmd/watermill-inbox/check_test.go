@@ -51,17 +51,16 @@ func TestA14_CheckOnSQLite(t *testing.T) {
 	e.ok(t, "migrate", "up")
 	require.Equal(t, true, e.json(t, "check")["ok"])
 	require.NotContains(t, e.ok(t, "check"), "FAIL")
-	e.exec(t, `UPDATE inbox_schema SET version = 0`)
-	require.Contains(t, failed(t, e.run(t, "check", "--json"))["cause"], "version is 0, but this release requires 1")
+	e.exec(t, `UPDATE inbox_schema SET version = 1`)
+	require.Contains(t, failed(t, e.run(t, "check", "--json"))["cause"], "version 1, but this release requires version 2")
 	e.exec(t, `UPDATE inbox_schema SET version = 7`)
-	require.Equal(t, true, e.json(t, "check")["ok"], "newer, and nothing is missing")
+	require.Contains(t, failed(t, e.run(t, "check", "--json"))["remedy"], "upgrade the library")
+
+	e.exec(t, `UPDATE inbox_schema SET version = 2`)
 	e.exec(t, `ALTER TABLE outbox_messages DROP COLUMN source`)
 	f = failed(t, e.run(t, "check", "--json"))
-	require.Equal(t, "outbox", f["check"])
-	require.Contains(t, f["cause"], "at version 7, but a required table or column is missing")
-	require.Contains(t, f["cause"], "upgrade the library")
-	e.exec(t, `UPDATE inbox_schema SET version = 1`)
-	require.Equal(t, "outbox", failed(t, e.run(t, "check", "--json"))["check"])
+	require.Equal(t, "tables", f["check"])
+	require.Contains(t, f["cause"], "a required table or column is missing: outbox_messages.source")
 }
 
 // The check fails if the retention does not exceed the retry horizon.

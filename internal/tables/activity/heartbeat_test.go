@@ -16,25 +16,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+func start(t *testing.T, r Reporter) (stop func()) {
+	stop, err := r.Start(t.Context())
+	require.NoError(t, err)
+	return stop
+}
+
 func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFaulty(t)
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 		logger := watermill.NewCaptureLogger()
 		var consumer atomic.Value
 		consumer.Store("billing")
-		defer Reporter{
+		defer start(t, Reporter{
 			Work: f.work, Logger: logger, Started: func(context.Context) bool { return true },
 			Consumers: func() []string { return []string{consumer.Load().(string)} },
 			PurgeLag:  func(context.Context) (time.Duration, error) { return time.Hour, nil },
-		}.Start()()
+		})()
 		read := func() []Heartbeat {
 			all, err := NewHeartbeatTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context())
 			require.NoError(t, err)
 			return all
 		}
 		wait(time.Minute)
-		require.Empty(t, logger.Captured(), "a missing table is not logged")
-		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 
 		f.begun.Store(0)
 		wait(30 * writeInterval)
@@ -79,10 +84,10 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 			require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 			f.db.SetMaxOpenConns(1)
 
-			defer Reporter{
+			defer start(t, Reporter{
 				Work: f.work, Started: func(context.Context) bool { return true }, Consumers: func() []string { return nil },
 				PurgeLag: func(context.Context) (time.Duration, error) { return 0, nil }, Logger: watermill.NopLogger{},
-			}.Start()()
+			})()
 
 			wait(firstHeartbeatDelay)
 			seen := time.Now()
@@ -104,27 +109,46 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 	}
 }
 
-func TestE11_UnchangedReportIsWrittenOnce(t *testing.T) {
+func TestE11_FirstHeartbeatListsNoWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFaulty(t)
 		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
-		require.NoError(t, migrate.BackTo(t.Context(), f.db, dialect.SQLite, 7))
-		defer StartStandalone(f.work, watermill.NopLogger{})()
-		read := func() []Heartbeat {
-			all, err := NewHeartbeatTable(uow.New(f.Beginner, dialect.SQLite)).ReadWithReports(t.Context())
+		reports := func() (reports []Report) {
+			all, err := NewHeartbeatTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context())
 			require.NoError(t, err)
-			return all
+			for _, h := range all {
+				reports = append(reports, *h.Report)
+			}
+			return reports
 		}
-		wait(3 * writeInterval)
-		require.Empty(t, read(), "without its report, the heartbeat would describe a router")
 
-		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
-		wait(reportsRecheck)
-		require.Equal(t, &Report{Forwards: true, Standalone: true, Timeouts: []string{}}, read()[0].Report)
-
-		_, err := f.db.Exec(`UPDATE inbox_schema_reports SET timeouts = '["unchanged"]'`)
+		stop, err := StartStandalone(t.Context(), f.work, watermill.NopLogger{})
 		require.NoError(t, err)
-		wait(2 * pruneEvery * writeInterval)
-		require.Equal(t, []string{"unchanged"}, read()[0].Report.Timeouts)
+		require.Equal(t, []Report{{Standalone: true, Timeouts: []string{}}}, reports())
+		stop()
+		require.Empty(t, reports(), "a short run does not delay a migration")
+
+		stop, err = StartStandalone(t.Context(), f.work, watermill.NopLogger{})
+		require.NoError(t, err)
+		wait(firstHeartbeatDelay)
+		stop()
+		require.Equal(t, []Report{{Forwards: true, Standalone: true, Timeouts: []string{}}}, reports())
+	})
+}
+
+func TestE11_HeartbeatIsRenewedDuringASlowStartup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFaulty(t)
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
+		neverStarted := func(ctx context.Context) bool {
+			<-ctx.Done()
+			return false
+		}
+		defer start(t, Reporter{Work: f.work, Logger: watermill.NopLogger{}, Started: neverStarted})()
+
+		f.begun.Store(0)
+		wait(3 * writeInterval)
+
+		require.EqualValues(t, 3, f.begun.Load())
 	})
 }

@@ -20,8 +20,8 @@ func TestA14_CLIReportsRowSecurity(t *testing.T) {
 
 	for _, command := range []string{"check", "stats", "erase --tenant acme --dry-run", "erase --tenant acme --yes"} {
 		code, stdout, stderr := service.run(t, strings.Fields(command)...)
-		require.Zero(t, code, "%s: %s%s", command, stdout, stderr)
-		require.Equal(t, 1, strings.Count(stdout+stderr, cause), "%s: %s%s", command, stdout, stderr)
+		require.Equal(t, command == "stats", code == 0, "%s: %s%s", command, stdout, stderr)
+		require.Contains(t, stdout+stderr, cause, command)
 		require.Contains(t, stdout+stderr, remedy, command)
 		t.Log(stdout, stderr)
 
@@ -35,21 +35,12 @@ func TestA14_CLIReportsRowSecurity(t *testing.T) {
 	service.json(t, &stats, "stats")
 	require.Equal(t, "row_security", stats.Summary[0].Kind)
 	require.Contains(t, stats.Summary[0].Detail, remedy)
-	var erased struct {
-		NotReached  []string                         `json:"not_reached"`
-		RowSecurity []struct{ Cause, Remedy string } `json:"row_security"`
-	}
-	service.json(t, &erased, "erase", "--tenant", "acme", "--yes")
-	require.Contains(t, erased.NotReached[0], "row-level security")
-	require.Len(t, erased.RowSecurity, 1)
-	require.Contains(t, erased.RowSecurity[0].Cause, cause)
-	require.Contains(t, erased.RowSecurity[0].Remedy, remedy)
 
 	db.MustExec(`ALTER TABLE inbox_schema ENABLE ROW LEVEL SECURITY`)
 	for _, command := range []string{"check", "migrate status"} {
 		code, stdout, stderr := service.run(t, strings.Fields(command)...)
 		require.Equal(t, 1, code, "%s: %s%s", command, stdout, stderr)
-		require.Contains(t, stdout, "schema version is not visible", command)
+		require.Contains(t, stdout, cause, command)
 		require.Contains(t, stdout, "ALTER TABLE public.inbox_schema DISABLE ROW LEVEL SECURITY;", command)
 		require.NotContains(t, stdout+stderr, "migrate up", command)
 	}

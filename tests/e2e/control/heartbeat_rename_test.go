@@ -49,7 +49,7 @@ func TestE11_RenamedHandlerIsReported(t *testing.T) {
 			_, stopOld := startShop(t, s, "mail", "")
 			testutil.Eventually(t, "the old replica has a heartbeat", func() bool {
 				all, err := activity.NewHeartbeatTable(s.work).Read(t.Context())
-				return err == nil && slices.ContainsFunc(all, activity.Heartbeat.Live)
+				return err == nil && slices.ContainsFunc(all, func(h activity.Heartbeat) bool { return len(h.Consumers) > 0 })
 			}, testutil.Every(200*time.Millisecond))
 
 			log, _ := startShop(t, s, "notify", "")

@@ -1,8 +1,8 @@
 package control_test
 
 import (
-	"errors"
 	"os"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,11 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -57,55 +56,32 @@ func TestE11_ObsoleteHeartbeatsAreDeleted(t *testing.T) {
 	})
 }
 
-// The role has the tables and privileges of the previous release, and gains the new table while it runs.
-func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
-	t.Parallel()
+func TestE11_HeartbeatPrecedesTheFirstMessage(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		seen := make(chan []activity.Heartbeat, 1)
+		readHeartbeats := func(msg *message.Message) error {
+			all, err := activity.NewHeartbeatTable(s.work).Read(msg.Context())
+			seen <- all
+			return err
+		}
 
-	for _, engine := range []string{"postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
+		broker := newPauseBroker(1)
+		broker.Send("a")
+		r, err := router.New(router.Config{Inbox: s.inbox, Service: "shop", Name: "eu"}, testlog.New())
+		require.NoError(t, err)
+		r.AddConsumerHandler("billing", "orders", broker, readHeartbeats)
+		runUntilCanceled(t, r)
 
-			d := databases.Fresh(t, engine)
-			dsn, grantNew := optionalRole(t, d)
-			grantNew(optionalAll)
-			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 5))
+		host, err := os.Hostname()
+		require.NoError(t, err)
+		all := <-seen
+		require.Len(t, all, 1)
+		require.Equal(t, []any{"shop/eu", host, true}, []any{all[0].Name, all[0].Host, all[0].Live()})
 
-			work := optionalWork(t, d, dsn)
-			log := testlog.New()
-			start := func() (stop func()) {
-				store := inboxstore.New(work)
-				r, err := router.New(router.Config{Inbox: store, EnableInbox: router.On, Strict: true, Service: "shop", Name: "eu"}, log)
-				require.NoError(t, err)
-				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
-				return runUntilCanceled(t, r)
-			}
-
-			table := activity.NewHeartbeatTable(work)
-			require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
-
-			start()()
-			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-
-			if engine == "postgres" { // MariaDB retains the privileges on a dropped table
-				require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
-			}
-
-			start()
-			grantNew(optionalAll)
-			var all []activity.Heartbeat
-			testutil.EventuallyNoError(t, "a heartbeat", func() (err error) {
-				all, err = table.Read(t.Context())
-				if err != nil {
-					return err
-				}
-				return atLeast(1, len(all))
-			}, testutil.Every(200*time.Millisecond))
-
-			host, err := os.Hostname()
-			require.NoError(t, err)
-			require.Equal(t, []any{"shop/eu", host, []string{"shop/billing"}}, []any{all[0].Name, all[0].Host, all[0].Consumers})
-		})
-	}
+		topicAppend(t, s, "invoices", "", "b")
+		topicRun(t, topicForwarder(t, s.outbox, &fake.Publisher{Before: readHeartbeats}, outboxstore.ForwarderConfig{}).Run)
+		require.True(t, slices.ContainsFunc(<-seen, activity.Heartbeat.Standalone))
+	})
 }
 
 func TestE11_HeartbeatHasThePurgeLag(t *testing.T) {

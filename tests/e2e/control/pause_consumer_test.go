@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
@@ -382,29 +381,4 @@ func TestF1_RoutertestDeliversAfterTheResume(t *testing.T) {
 		require.NoError(t, h.Advance(0))
 		require.Equal(t, []string{"a", "b"}, runs.list())
 	}
-}
-
-func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
-	t.Parallel()
-
-	d := unmigrated(t, "sqlite")
-	s := storesOf(d)
-	broker := newPauseBroker(1)
-	var runs pauseRuns
-	cfg := router.Config{Inbox: s.inbox, AcceptWarnings: withoutControls}
-	r := startPauseRouterWith(t, cfg, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
-	broker.Send("a")
-	runs.await(t, 1)
-	testutil.EventuallyNoError(t, "the warning", func() error {
-		return atLeast(1, r.logged("consumer_pauses_unavailable"))
-	})
-
-	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-	pauseBilling(t, storesOf(d))
-	broker.Send("b")
-
-	testutil.EventuallyEqual(t, "the acks", 2, broker.Acks)
-	require.Equal(t, []string{"a"}, runs.list())
-	require.Equal(t, 1, r.logged("consumer_pauses_unavailable"))
-	require.Empty(t, r.errorsExcept("database_can_lose_messages", "consumer_pauses_unavailable", "control_tables_unusable", "outbox_pauses_unreadable"))
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,7 +25,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -61,16 +59,9 @@ func pauseElapse(t *testing.T, s stores, d time.Duration) {
 		if s.work.Dialect().Name == dialect.Postgres.Name {
 			by += " * interval '1 microsecond'"
 		}
-		outboxExec(t, s.db, "UPDATE inbox_schema_pause_ends SET paused_at = paused_at - "+by+", ends_at = ends_at - "+by)
+		outboxExec(t, s.db, "UPDATE inbox_schema_pauses SET ends_at = ends_at - "+by)
 	}
 	orderElapse(t, s, d)
-}
-
-// earlierRelease returns an inbox on the same database that uses only the statements of earlier releases for pauses.
-func earlierRelease(s stores) *inboxstore.Store {
-	d := s.work.Dialect()
-	d.SQL = withoutFile{d.SQL, "pause_ends.sql"}
-	return inboxstore.New(uow.New(uow.SQL(s.db), d))
 }
 
 func TestF1_LaterEndWins(t *testing.T) {
@@ -220,7 +211,7 @@ func TestF1_F2_TimedPauseEndsAndIsDeleted(t *testing.T) {
 		awaitPublished(t, publisher, 1)
 		if s.db != nil {
 			testutil.EventuallyEqual(t, "the rows of the pauses", 0, func() int {
-				return outboxCount(t, s.db, "inbox_schema_pauses") + outboxCount(t, s.db, "inbox_schema_pause_ends")
+				return outboxCount(t, s.db, "inbox_schema_pauses")
 			})
 		}
 	})
@@ -254,26 +245,6 @@ func TestF1_TimedPauseDoesNotUseUpTheGracePeriod(t *testing.T) {
 	}
 }
 
-func TestF1_EndDoesNotApplyToAnEarlierReleasesPause(t *testing.T) {
-	onSQL(t, func(t *testing.T, s stores) {
-		earlier := earlierRelease(s)
-		pauseFor(t, s.inbox, time.Hour, "timed")
-		pauseElapse(t, s, time.Minute)
-		require.Zero(t, onlyPause(t, earlier).Until)
-		require.False(t, pauseFor(t, earlier, 0, "ignored"))
-
-		_, err := earlier.Resume(t.Context(), "billing")
-		require.NoError(t, err)
-		require.Empty(t, pausedNames(t, s.inbox))
-
-		require.True(t, pauseFor(t, earlier, 0, "operator"))
-		pauseElapse(t, s, 2*time.Hour)
-		require.Zero(t, onlyPause(t, s.inbox).Until)
-		require.False(t, pauseFor(t, s.inbox, time.Hour, "timed again"))
-		require.Equal(t, "operator", onlyPause(t, s.inbox).Reason)
-	})
-}
-
 func TestF1_TimedPauseHasItsLengthOnAnotherClock(t *testing.T) {
 	for _, offset := range []time.Duration{-3 * time.Hour, 3 * time.Hour} {
 		t.Run(offset.String(), func(t *testing.T) {
@@ -305,54 +276,6 @@ func withShiftedClock(t *testing.T, files fs.FS, offset time.Duration) fs.FS {
 	return shifted
 }
 
-func TestF7_OnlyTimedPausesNeedTheirMigration(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			d := databases.Fresh(t, engine)
-			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 9))
-			s := storesOf(d)
-
-			requireOnlyPlainPauses(t, s)
-
-			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
-			require.True(t, pauseFor(t, s.inbox, time.Hour, ""))
-			require.NotZero(t, onlyPause(t, s.inbox).Until)
-		})
-	}
-}
-
-func TestF7_OnlyTimedPausesNeedPrivilegesOnTheirTable(t *testing.T) {
-	for _, engine := range []string{"postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			d := databases.Fresh(t, engine)
-			dsn, _ := optionalRole(t, d)
-			role := regexp.MustCompile(`service_\w+`).FindString(dsn)
-			outboxExec(t, d.DB, "GRANT "+optionalAll+" ON inbox_schema_pauses TO "+role)
-
-			requireOnlyPlainPauses(t, storesOf(databases.Open(t, engine, dsn)))
-		})
-	}
-}
-
-// requireOnlyPlainPauses requires that a timed pause fails with the remedy, and that a pause without an end works.
-func requireOnlyPlainPauses(t *testing.T, s stores) {
-	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
-		_, err := s.inbox.Pause(ctx, inbox.Pause{Name: "billing", Until: time.Now().Add(time.Hour)})
-		require.ErrorIs(t, err, errors.ErrUnsupported)
-		require.Regexp(t, "needs migration 10.*watermill-inbox migrate up", err.Error())
-		return nil
-	}), "the caller's transaction must stay usable")
-	require.Empty(t, pausedNames(t, s.inbox))
-
-	require.True(t, pauseFor(t, s.inbox, 0, ""))
-	require.Equal(t, []string{"billing"}, pausedNames(t, s.inbox))
-
-	pauseEnd(t, s)
-	require.Empty(t, pausedNames(t, s.inbox))
-}
-
 func TestF1_ForgetRejectsATimedPause(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		pauseFor(t, s.inbox, time.Hour, "")
@@ -362,43 +285,6 @@ func TestF1_ForgetRejectsATimedPause(t *testing.T) {
 		require.ErrorIs(t, err, inboxstore.ErrConsumerRunning)
 		require.ErrorContains(t, err, "pause it without an end")
 	})
-}
-
-// The role can read the ends of pauses, but cannot change them.
-func TestF7_PausesStayInEffectWithReadOnlyEnds(t *testing.T) {
-	for _, engine := range []string{"postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			d := databases.Fresh(t, engine)
-			dsn, _ := optionalRole(t, d)
-			role := regexp.MustCompile(`service_\w+`).FindString(dsn)
-			outboxExec(t, d.DB, "GRANT "+optionalAll+" ON inbox_schema_pauses TO "+role)
-			outboxExec(t, d.DB, "GRANT SELECT ON inbox_schema_pause_ends TO "+role)
-			owner := storesOf(d)
-			restricted := storesOf(databases.Open(t, engine, dsn))
-
-			for name, elapsed := range map[string]time.Duration{"a timed pause": time.Minute, "an ended pause": 2 * time.Hour} {
-				t.Run("a pause without an end replaces "+name, func(t *testing.T) {
-					defer pauseEnd(t, owner)
-					pauseFor(t, owner.inbox, time.Hour, "timed")
-					pauseElapse(t, owner, elapsed)
-
-					require.True(t, pauseFor(t, restricted.inbox, 0, "operator"))
-
-					pauseElapse(t, owner, 2*time.Hour)
-					require.Equal(t, "operator", onlyPause(t, owner.inbox).Reason)
-				})
-			}
-
-			t.Run("a rename copies the pause", func(t *testing.T) {
-				pauseFor(t, owner.inbox, time.Hour, "timed")
-
-				renameBilling(t, restricted)
-
-				require.Equal(t, []string{"billing", "shop/billing"}, pausedNames(t, owner.inbox))
-			})
-		})
-	}
 }
 
 func TestF1_DeletingAnEndedPauseKeepsAConcurrentOne(t *testing.T) {

@@ -1,9 +1,6 @@
 package control_test
 
 import (
-	"context"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -23,44 +20,6 @@ func controlsConfig(work *uow.UnitOfWork) router.Config {
 		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), EnableInbox: router.On, Service: "shop",
 		Recurring: []router.Recurring{{Name: "report", Cron: "0 0 1 1 *", Topic: "reports", CatchUp: 1}},
 		Accepted:  inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond},
-	}
-}
-
-func TestA27_RouterNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
-	t.Parallel()
-
-	for _, engine := range []string{"postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-
-			d := databases.Fresh(t, engine)
-			dsn, grantNew := optionalRole(t, d)
-			for _, privilege := range []string{"SELECT", "INSERT", "UPDATE", "DELETE"} {
-				r, err := router.New(controlsConfig(optionalWork(t, d, dsn)), nil)
-				require.NoError(t, err)
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-				err = r.Run(ctx)
-				cancel()
-				require.Error(t, err, "without %s", privilege)
-				require.ErrorContains(t, err, "rejects control_tables_unusable")
-
-				minor := slices.Index(tables, "inbox_schema_routers")
-				for _, table := range tables[minor:] {
-					require.NotContains(t, err.Error(), table, "a router works without the tables of migration 6 and later")
-				}
-
-				for _, table := range tables[4:minor] {
-					require.ErrorContains(t, err, table)
-					require.GreaterOrEqual(t, strings.Count(err.Error(), table), 2, "the list and the causes name each table: %v", err)
-				}
-
-				grantNew(privilege)
-			}
-
-			r, err := router.New(controlsConfig(optionalWork(t, d, dsn)), nil)
-			require.NoError(t, err)
-			runUntilCanceled(t, r)()
-		})
 	}
 }
 

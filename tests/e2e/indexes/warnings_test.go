@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// indexWarnings starts and stops a router, and returns the fields of its warnings about indexes.
-func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []watermill.LogFields) {
+// indexWarnings starts and stops a router, and returns the fields of its warnings about indexes, or its error.
+func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []watermill.LogFields, err error) {
 	t.Helper()
 
 	logger := watermill.NewCaptureLogger()
@@ -38,40 +38,43 @@ func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []wate
 	defer cancel()
 
 	running, err := testutil.Start(ctx, r)
-	require.NoError(t, err)
+	if err != nil {
+		return nil, err
+	}
 	cancel()
 	require.NoError(t, running.Wait())
 
 	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {
-		if line.Fields["event"] == "indexes_missing" || line.Fields["check"] == "keys" {
+		if line.Fields["check"] == "keys" {
 			warnings = append(warnings, line.Fields)
 		}
 	}
 
-	return warnings
+	return warnings, nil
 }
 
-// D3: a router starts without an index of migration 5, or without the index on idempotency keys, and
-// warns once.
-func TestD3_RouterWarnsOfMissingIndexes(t *testing.T) {
+// D3: a router does not start without a required index. It warns of a missing index on idempotency keys.
+func TestD3_RouterReportsMissingIndexes(t *testing.T) {
 	eachOf(t, everyDialect, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
 		db := open(t, driver, dsn, 8)
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
-		require.Empty(t, indexWarnings(t, db, d.dialect))
+		warnings, err := indexWarnings(t, db, d.dialect)
+		require.NoError(t, err)
+		require.Empty(t, warnings)
 
 		execute(t, db, `DROP INDEX inbox_stored_failed`+map[string]string{"mysql": " ON inbox_stored"}[d.name])
-		warnings := indexWarnings(t, db, d.dialect)
-		require.Len(t, warnings, 1)
-		require.Equal(t, "indexes_missing", warnings[0]["event"])
-		require.Contains(t, warnings[0]["detail"], "migrate.BuildIndexes")
+		_, err = indexWarnings(t, db, d.dialect)
+		require.ErrorContains(t, err, "required indexes are missing or incomplete: inbox_stored_failed;")
+		require.ErrorContains(t, err, "migrate.BuildIndexes")
 
 		if d.name != "pq" { // only PostgreSQL checks the index on idempotency keys
 			return
 		}
 		require.NoError(t, migrate.BuildIndexes(t.Context(), db, d.dialect))
 		execute(t, db, `DROP INDEX inbox_messages_key`)
-		warnings = indexWarnings(t, db, d.dialect)
+		warnings, err = indexWarnings(t, db, d.dialect)
+		require.NoError(t, err)
 		require.Len(t, warnings, 1)
 		require.Contains(t, warnings[0]["cause"], "inbox_messages has no unique index on idempotency keys")
 		require.Contains(t, warnings[0]["remedy"], "(consumer, tenant_id, idempotency_key)")

@@ -1,19 +1,12 @@
 package postgres_test
 
 import (
-	"bytes"
 	"context"
 	"html"
-	"io/fs"
-	"log"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
-	"testing/fstest"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -23,10 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -41,24 +33,12 @@ const (
 	disableOutbox  = "ALTER TABLE public.outbox_messages DISABLE ROW LEVEL SECURITY;"
 )
 
-// rowSecurityWarning returns the warning about row-level security, or a zero value.
-func rowSecurityWarning(t *testing.T, work *uow.UnitOfWork) health.Warning {
+// findRowSecurity returns the policies that restrict the role, or a zero value.
+func findRowSecurity(t *testing.T, work *uow.UnitOfWork) rowsecurity.Finding {
 	t.Helper()
-	warnings, err := backend.Of(work).Warnings(t.Context())
+	found, err := backend.Of(work).RowSecurity(t.Context())
 	require.NoError(t, err)
-	if i := slices.IndexFunc(warnings, func(w health.Warning) bool { return w.Check == "row security" }); i >= 0 {
-		return warnings[i]
-	}
-	return health.Warning{}
-}
-
-func rowSecurityLines(logger *watermill.CaptureLoggerAdapter) (lines []watermill.LogFields) {
-	for _, line := range logger.Captured()[watermill.ErrorLogLevel] {
-		if line.Fields["event"] == "row_security_active" {
-			lines = append(lines, line.Fields)
-		}
-	}
-	return lines
+	return found
 }
 
 // strictRouter returns a router with both stores, and a function that runs it until the test ends.
@@ -86,21 +66,20 @@ func TestA14_RowSecurityIsFoundOnEveryTable(t *testing.T) {
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), d)
 
 	db.MustExec(`CREATE TABLE app.invoices (); ALTER TABLE app.invoices ENABLE ROW LEVEL SECURITY; ALTER TABLE public.outbox_messages ENABLE ROW LEVEL SECURITY`)
-	require.Zero(t, rowSecurityWarning(t, work), "these tables belong to the application and to another service")
+	require.Zero(t, findRowSecurity(t, work), "these tables belong to the application and to another service")
 
 	for _, table := range tables {
 		db.MustExec(`ALTER TABLE ` + table + ` ENABLE ROW LEVEL SECURITY`)
 	}
-	warning := rowSecurityWarning(t, work)
+	warning := findRowSecurity(t, work)
 	require.Equal(t, "row-level security is active for the role "+role+" on "+strings.Join(tables, ", ")+", "+hiddenRows, warning.Cause)
 	for _, err := range []error{inboxstore.New(work).Check(t.Context()), outboxstore.New(work).Check(t.Context())} {
-		require.ErrorContains(t, err, "the schema version is not visible")
-		require.ErrorContains(t, err, warning.Remedy)
+		require.ErrorContains(t, err, "ALTER TABLE app.meta DISABLE ROW LEVEL SECURITY;")
 		require.NotContains(t, err.Error(), "migrat")
 	}
 
 	db.MustExec(warning.Remedy[strings.Index(warning.Remedy, "ALTER TABLE"):strings.LastIndex(warning.Remedy, ";")])
-	require.Zero(t, rowSecurityWarning(t, work))
+	require.Zero(t, findRowSecurity(t, work))
 	require.NoError(t, inboxstore.New(work).Check(t.Context()))
 
 	db.MustExec(`ALTER TABLE app.events ENABLE ROW LEVEL SECURITY; DELETE FROM app.meta`)
@@ -115,7 +94,7 @@ func TestA14_RowSecurityDependsOnTheRole(t *testing.T) {
 	db.MustExec(`ALTER TABLE inbox_failures ENABLE ROW LEVEL SECURITY`)
 
 	for _, driver := range fixture.Drivers {
-		require.Contains(t, rowSecurityWarning(t, driver.Open(t, roleDSN, 1).Work).Cause, "on public.inbox_failures, "+hiddenRows, driver.Name)
+		require.Contains(t, findRowSecurity(t, driver.Open(t, roleDSN, 1).Work).Cause, "on public.inbox_failures, "+hiddenRows, driver.Name)
 	}
 
 	service := fixture.OpenPlain(t, roleDSN)
@@ -128,110 +107,71 @@ func TestA14_RowSecurityDependsOnTheRole(t *testing.T) {
 		{`ALTER TABLE inbox_failures FORCE ROW LEVEL SECURITY`, true},
 		{`ALTER ROLE ` + role + ` BYPASSRLS`, false},
 		{`ALTER ROLE ` + role + ` NOBYPASSRLS`, true},
+		{`CREATE POLICY others ON inbox_failures TO pg_monitor USING (true)`, true},
+		{`CREATE POLICY reads ON inbox_failures FOR SELECT USING (true)`, true},
+		{`CREATE POLICY everything ON inbox_failures TO ` + role + ` USING (true) WITH CHECK (attempts < 3)`, true},
+		{`ALTER POLICY everything ON inbox_failures WITH CHECK (true)`, false},
+		{`CREATE POLICY tenant ON inbox_failures USING (consumer = 'a')`, false},
+		{`CREATE POLICY narrow ON inbox_failures AS RESTRICTIVE FOR DELETE USING (consumer = 'a')`, true},
+		{`ALTER POLICY narrow ON inbox_failures TO pg_monitor`, false},
+		{`DROP POLICY everything ON inbox_failures; REVOKE INSERT, UPDATE, DELETE ON inbox_failures FROM ` + role, false},
 	} {
 		db.MustExec(step.change)
-		require.Equal(t, step.active, rowSecurityWarning(t, work) != health.Warning{}, step.change)
+		require.Equal(t, step.active, findRowSecurity(t, work).Found(), step.change)
 	}
-
-	files := fstest.MapFS{}
-	names, err := fs.Glob(dialect.Postgres.SQL, "*.sql")
-	require.NoError(t, err)
-
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return name == "database.sql" }) {
-		data, err := fs.ReadFile(dialect.Postgres.SQL, name)
-		require.NoError(t, err)
-		files[name] = &fstest.MapFile{Data: data}
-	}
-
-	older := dialect.Postgres
-	older.SQL = files
-	require.Zero(t, rowSecurityWarning(t, uow.New(uow.SQLX(service), older)), "a dialect without the statement")
 }
 
-func TestA27_RowSecurityOnlyWarnsAtStartup(t *testing.T) {
+func TestA27_RowSecurityFailsStartup(t *testing.T) {
+	for _, tenant := range []string{optionalTenant, requiredTenant} {
+		t.Run(tenant, func(t *testing.T) {
+			t.Parallel()
+			db, dsn := fixture.OpenPostgresDSN(t)
+			fixture.IsolateTenants(t, db, tenant)
+			_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
+			work := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
+
+			forwarder, err := outboxstore.NewForwarder(outboxstore.New(work), &fake.Publisher{}, outboxstore.ForwarderConfig{})
+			require.NoError(t, err)
+			r, _ := strictRouter(t, work, &fake.Publisher{}, watermill.NopLogger{})
+
+			for _, run := range []func(context.Context) error{forwarder.Run, r.Run, outboxstore.New(work).Check} {
+				err := run(t.Context())
+				require.ErrorContains(t, err, hiddenRows)
+				require.ErrorContains(t, err, disableOutbox)
+			}
+		})
+	}
+}
+
+func TestA27_RouterIgnoresPoliciesOnTablesThatItDoesNotUse(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
-	fixture.IsolateTenants(t, db, optionalTenant)
+	db.MustExec(`ALTER TABLE inbox_schema_history ENABLE ROW LEVEL SECURITY; ALTER TABLE outbox_messages_recurring ENABLE ROW LEVEL SECURITY`)
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
 
-	standalone := watermill.NewCaptureLogger()
-	stop := fixture.StartForwarder(t, outboxstore.New(work), &fake.Publisher{}, outboxstore.ForwarderConfig{Logger: standalone})
-	testutil.EventuallyNoError(t, "the forwarder's event row_security_active", func() error {
-		return fixture.AtLeast(len(rowSecurityLines(standalone)), 1)
-	})
-	stop()
-
-	logger := watermill.NewCaptureLogger()
-	_, start := strictRouter(t, work, &fake.Publisher{}, logger)
+	_, start := strictRouter(t, work, &fake.Publisher{}, watermill.NopLogger{})
 	start()
-	for _, lines := range [][]watermill.LogFields{rowSecurityLines(standalone), rowSecurityLines(logger)} {
-		require.Len(t, lines, 1)
-		require.Contains(t, lines[0]["cause"], hiddenRows)
-		require.Contains(t, lines[0]["remedy"], disableOutbox)
-	}
 }
 
-func TestA14_RowSecurityIsNamedIfAPolicyFails(t *testing.T) {
+func TestEraseFailsUnderRowSecurity(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
-	fixture.IsolateTenants(t, db, requiredTenant)
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
-	work := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
+	work := fixture.PQPrepared.Open(t, roleDSN, 1).Work // a check outside the caller's transaction would block
+	fixture.IsolateTenants(t, db, optionalTenant)
 
-	for _, err := range []error{inboxstore.New(work).Check(t.Context()), outboxstore.New(work).Check(t.Context())} {
-		require.ErrorContains(t, err, "app.tenant")
-		require.ErrorContains(t, err, disableOutbox)
-		require.NotContains(t, err.Error(), "dialect")
-	}
-}
-
-// The test is not parallel, because it replaces the default logger.
-func TestEraseWarnsOfRowSecurity(t *testing.T) {
-	var logged bytes.Buffer
-	previous := slog.Default()
-	writer := log.Writer()
-	flags := log.Flags()
-	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
-
-	defer func() {
-		slog.SetDefault(previous)
-		log.SetOutput(writer)
-		log.SetFlags(flags)
-	}()
-
-	db, dsn := fixture.OpenPostgresDSN(t)
-	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
-
-	work := fixture.PQPrepared.Open(t, roleDSN, 1).Work // a check outside the handler's transaction would block
-	erase := func(ctx context.Context) error {
-		logged.Reset()
+	requireFailures := func(ctx context.Context) error {
 		e := inboxstore.Erasure{Tenant: "acme"}
-		if _, err := inboxstore.New(work).Erase(ctx, e); err != nil {
-			return err
-		}
-		_, err := outboxstore.New(work).Erase(ctx, e)
-		return err
+		_, err := inboxstore.New(work).Erase(ctx, e)
+		require.ErrorContains(t, err, hiddenRows)
+		_, err = outboxstore.New(work).Erase(ctx, e)
+		require.ErrorContains(t, err, disableOutbox)
+		return nil
 	}
 
-	require.NoError(t, erase(t.Context()))
-	require.Empty(t, logged.String())
-
-	db.MustExec(`ALTER TABLE outbox_messages ENABLE ROW LEVEL SECURITY`)
-	handler := fixture.InboxHandler(work, middleware.UnitOfWorkConfig{}, func(msg *message.Message) error { return erase(msg.Context()) })
-	inHandler := func(ctx context.Context) error {
-		_, err := handler(fixture.Delivery(ctx, 1))
-		return err
-	}
-
-	for _, run := range []func(context.Context) error{erase, inHandler} {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		require.NoError(t, run(ctx))
-		cancel()
-		for _, want := range []string{"event=row_security_active", "operation=erase", hiddenRows, disableOutbox} {
-			require.Equal(t, 2, strings.Count(logged.String(), want), "each store logs %q once: %s", want, &logged)
-		}
-	}
+	require.NoError(t, requireFailures(t.Context()))
+	require.NoError(t, work.Do(t.Context(), requireFailures))
 }
 
 func TestConsoleWarnsOfRowSecurity(t *testing.T) {
@@ -248,7 +188,7 @@ func TestConsoleWarnsOfRowSecurity(t *testing.T) {
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
 	service := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
 	owner := uow.New(uow.SQLX(db), dialect.Postgres)
-	remedy := rowSecurityWarning(t, service).Remedy
+	remedy := findRowSecurity(t, service).Remedy
 	require.Contains(t, remedy, disableOutbox)
 
 	for name, c := range map[string]struct {
@@ -261,16 +201,12 @@ func TestConsoleWarnsOfRowSecurity(t *testing.T) {
 		})
 		require.NoError(t, err)
 
-		for path, method := range map[string]string{"/": http.MethodGet, "/erase/dry-run": http.MethodPost, "/erase": http.MethodPost} {
-			request := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader("tenant=acme&typed=erase"))
-			request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-			w := httptest.NewRecorder()
-			handler.ServeHTTP(w, request)
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
 
-			page := html.UnescapeString(w.Body.String())
-			require.Equal(t, http.StatusOK, w.Code, page)
-			require.Equal(t, c.warnings, strings.Count(page, hiddenRows), "%s, %s: %s", name, path, page)
-			require.Equal(t, c.warnings, strings.Count(page, remedy), "%s, %s: %s", name, path, page)
-		}
+		page := html.UnescapeString(w.Body.String())
+		require.Equal(t, http.StatusOK, w.Code, page)
+		require.Equal(t, c.warnings, strings.Count(page, hiddenRows), "%s: %s", name, page)
+		require.Equal(t, c.warnings, strings.Count(page, remedy), "%s: %s", name, page)
 	}
 }

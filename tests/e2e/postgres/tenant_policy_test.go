@@ -124,7 +124,6 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 
 	fixture.RequireRows(t, db, "invoices", 12)
 	fixture.RequireRows(t, service, "invoices", 0) // no connection retains a tenant
-	require.Empty(t, rowSecurityLines(logger))
 
 	err := work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, invoice(ctx, order("first", "acme")))
