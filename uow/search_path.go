@@ -12,7 +12,6 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
 )
@@ -28,24 +27,12 @@ type tableResolver struct {
 	outboxTable  string      // quoted name of the outbox table
 	hasForwarder atomic.Bool // this process runs a forwarder; see [internalAPI.Forwards]
 
-	// marksTableOf maps the quoted name of each message table to that of its companion table with the suffix _marks. A
-	// row of the companion refers to a message by its number, so both tables must be in the same schema.
-	marksTableOf map[string]string
-
 	mu           sync.Mutex
 	byPath       map[string]*tableLocation // keyed by search path
 	tooManyPaths bool                      // more than maxSearchPaths paths were seen, which disables byPath permanently
 	// byTransportTx holds the table schemas of each transaction that a transport owns. They are recorded
 	// at its first message, because a handler's change to search_path would affect later messages.
 	byTransportTx map[weak.Pointer[byte]]*tableLocation
-}
-
-// marksTables returns the value of [tableResolver.marksTableOf] for the configured table names.
-func marksTables(names dialect.Names) map[string]string {
-	return map[string]string{
-		names.Rewrite("outbox_messages"): names.Rewrite("outbox_messages_marks"),
-		names.Rewrite("inbox_stored"):    names.Rewrite("inbox_stored_marks"),
-	}
 }
 
 // tableLocation holds the schemas of the tables for one search path.
@@ -58,16 +45,8 @@ type tableLocation struct {
 	statements map[string]string // qualified statements by their original text
 }
 
-// newLocation returns a location that retains schemas. It first changes that map, so that each marks table has the
-// schema of its message table, or no schema if the message table has none.
-func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
-	for table, marks := range t.marksTableOf {
-		delete(schemas, marks)
-		if schema, found := schemas[table]; found {
-			schemas[marks] = schema
-		}
-	}
-
+// newLocation returns a location that retains schemas.
+func newLocation(schemas map[string]string) *tableLocation {
 	var pairs []string
 	for table, schema := range schemas {
 		pairs = append(pairs, table, schema+"."+table)
@@ -148,7 +127,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 			schemas[w.tables.outboxTable] = schema
 		}
 
-		t.storeConn = &qualifyingConn{Conn: t.conn, location: w.tables.newLocation(schemas), tables: w.tables}
+		t.storeConn = &qualifyingConn{Conn: t.conn, location: newLocation(schemas), tables: w.tables}
 		return nil
 	}
 
@@ -190,7 +169,7 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 		return nil, err
 	}
 	if !calledByInbox {
-		return t.newLocation(schemas), nil
+		return newLocation(schemas), nil
 	}
 
 	// Without a local forwarder, the outbox follows search_path, because another process may forward the outbox there.
@@ -198,7 +177,7 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 		delete(schemas, t.outboxTable)
 	}
 
-	location = t.newLocation(schemas)
+	location = newLocation(schemas)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
