@@ -4,7 +4,9 @@ package schema
 
 import (
 	"context"
+	"embed"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -44,7 +46,8 @@ func (ps Problems) Error() string {
 //
 // It returns nil for the unit of work of the stores in memory.
 func Check(ctx context.Context, work *uow.UnitOfWork, needs Needs) error {
-	if work.Validate() == nil && work.Dialect().SQL == nil {
+	inMemory := work.Validate() == nil && work.Dialect().SQL == fs.FS(embed.FS{})
+	if inMemory {
 		return nil
 	}
 

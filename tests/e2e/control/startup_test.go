@@ -41,11 +41,18 @@ func onNewDatabases(t *testing.T, engines []string, run func(*testing.T, *harnes
 	}
 }
 
+func execAtCleanup(t *testing.T, d *harness.Database, statement string) {
+	t.Cleanup(func() {
+		_, err := d.Exec(statement)
+		require.NoError(t, err)
+	})
+}
+
 // limitedRole creates a role that can only read the schema version, and returns stores that use it.
 func limitedRole(t *testing.T, d *harness.Database) (role string, s stores) {
 	role = "service_" + strings.ToLower(rand.Text()[:16])
 	outboxExec(t, d.DB, "CREATE USER "+role)
-	t.Cleanup(func() { outboxExec(t, d.DB, "DROP USER "+role) })
+	execAtCleanup(t, d, "DROP USER "+role)
 	outboxExec(t, d.DB, d.Dialect.Rewrite("GRANT SELECT ON inbox_schema TO "+role))
 
 	var dsn string
@@ -56,7 +63,7 @@ func limitedRole(t *testing.T, d *harness.Database) (role string, s stores) {
 		cfg.Passwd = ""
 		dsn = cfg.FormatDSN()
 	} else {
-		t.Cleanup(func() { outboxExec(t, d.DB, "DROP OWNED BY "+role) })
+		execAtCleanup(t, d, "DROP OWNED BY "+role)
 		address, err := url.Parse(d.DSN)
 		require.NoError(t, err)
 		address.User = url.User(role)
@@ -196,7 +203,7 @@ func TestA27_StartupCheckDoesNotWaitForWriters(t *testing.T) {
 		topicAppend(t, s, "invoices", "", "a")
 		pauseFor(t, s.inbox, 0, "")
 
-		tx, err := d.BeginTx(t.Context(), nil)
+		tx, err := databases.Open(t, d.Engine, d.DSN).BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, tx.Rollback()) }()
 		for _, statement := range []string{"UPDATE outbox_messages SET attempt = 1", "UPDATE inbox_schema_pauses SET reason = 'locked'"} {
