@@ -6,8 +6,12 @@ import (
 	"io"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // attemptJSON is the JSON form of a failed attempt.
@@ -23,13 +27,23 @@ type attemptsJSON []attemptJSON
 // attemptsReader is the inbox or the outbox.
 type attemptsReader interface {
 	Attempts(ctx context.Context, consumerOrTopic, messageID string) ([]inbox.Attempt, error)
+	UnitOfWork() *uow.UnitOfWork
 }
 
-// readAttempts returns the last failed attempts of a message.
-func readAttempts(ctx context.Context, store attemptsReader, consumerOrTopic, messageID string) (attemptsJSON, error) {
+// readAttempts returns the last failed attempts of a message. It fails only for a missing table or privilege. After
+// any other error, as for a row with an invalid ID, it prints a note, because the message's other details are useful.
+func readAttempts(
+	ctx context.Context,
+	app *cli.App,
+	store attemptsReader,
+	consumerOrTopic, messageID string,
+) (attemptsJSON, error) {
 	attempts, err := store.Attempts(ctx, consumerOrTopic, messageID)
+	if store.UnitOfWork().Class(err) == dialect.Missing || dberror.IsPermissionDenied(err) {
+		return nil, err
+	}
 	if err != nil {
-		return nil, fmt.Errorf("read the errors of earlier attempts: %w", err)
+		app.Notef("The errors of earlier attempts could not be read: %v", err)
 	}
 
 	var list attemptsJSON

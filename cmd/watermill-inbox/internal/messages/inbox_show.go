@@ -52,7 +52,7 @@ never failed. Use the console for those.` + rawHelp,
 			}
 
 			j := newDeadJSON(row, messageParts{metadata: true, payload: payload})
-			j.AttemptErrors, err = readAttempts(ctx, db.Inbox, j.Consumer, j.MessageID)
+			j.AttemptErrors, err = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
 	if err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
-		j.AttemptErrors, err = readAttempts(ctx, db.Inbox, j.Consumer, j.MessageID)
+		j.AttemptErrors, err = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 		if err != nil {
 			return err
 		}

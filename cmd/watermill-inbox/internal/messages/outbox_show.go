@@ -47,7 +47,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			// A row in the state Edited is the saved original version of an edited message. Attempts are looked up
 			// by topic and ID, which both versions share, and they belong to the new version.
 			if row.State != outboxstore.Edited {
-				j.AttemptErrors, err = readAttempts(ctx, db.Outbox, j.Topic, j.MessageID)
+				j.AttemptErrors, err = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
 				if err != nil {
 					return err
 				}
