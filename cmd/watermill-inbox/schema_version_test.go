@@ -8,7 +8,10 @@ import (
 )
 
 func TestF7_CommandsRejectAnotherSchemaVersion(t *testing.T) {
-	lines := []string{"stats", "failures", "find a", "console", "erase --id a -y", "purge --processed 30d -y", "inbox forget billing -y"}
+	lines := []string{
+		"stats", "failures", "find a", "console", "erase --id a -y", "inbox purge --processed 30d -y", "outbox purge --forwarded 30d -y",
+		"inbox forget billing -y",
+	}
 	for _, box := range []string{"inbox", "outbox"} {
 		for _, command := range []string{
 			"list", "show 1", "show 1 --raw", "pause billing -y", "resume billing -y", "cancel 1 -y",
