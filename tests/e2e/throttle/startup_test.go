@@ -120,7 +120,7 @@ func TestB18_TimeoutIsNotAMissingMigration(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tx.Rollback()) }()
 
-	_, err = tx.Exec("LOCK TABLE shop_stored_rates")
+	_, err = tx.Exec("LOCK TABLE " + s.dialect.Names().Version)
 	require.NoError(t, err)
 	s.db.SetMaxOpenConns(2) // the router gets the connection with the timeout
 	s.exec("SET statement_timeout = '1s'")
