@@ -44,6 +44,9 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		"SELECT seq, owner FROM (SELECT seq, owner,", "SELECT seq FROM (SELECT seq,",
 	)
 
+	// On SQLite, each table has its own indexes for the ordering keys that have a due row.
+	readyKeys := regexp.MustCompile(`(?s)ready AS NOT MATERIALIZED \(.*?\n\)`)
+
 	// Only the outbox counts unclassified rejections, and stores an outage error with a release.
 	outboxOnly := regexp.MustCompile(`(?m), (o\.)?unclassified$|,\n    (o\.)?outage_\w+ = .*[^,\n]|, error text`)
 
@@ -66,6 +69,8 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
 			outbox[name] = outboxOnly.ReplaceAllString(outbox[name], "")
+			outbox[name] = readyKeys.ReplaceAllString(outbox[name], "")
+			stored[name] = readyKeys.ReplaceAllString(stored[name], "")
 			outbox[name] = keysAfter.ReplaceAllString(outbox[name], "$4")
 			stored[name] = keysAfter.ReplaceAllString(stored[name], "$4")
 			outboxWords := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))

@@ -481,11 +481,3 @@ SELECT seq FROM outbox_messages WHERE {numbered};
 -- name: discard
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead' {lock o};
 DELETE o, a, b FROM {seqs $1} {row outbox_messages} {with_ids} WHERE o.state = 'dead';
-
--- Fails if an outbox table or column is missing. It reads no rows.
--- name: probe
-SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
-       o.occurred_at, o.due_at, o.state, o.attempt, o.rejections, o.lease_owner, o.lease_token, o.lease_until, o.last_error, o.finished_at, o.lane,
-       o.erased_at, o.unclassified, o.outage_error, o.outage_since, o.outage_seen_at,
-       i.identity, i.seq, n.id
-FROM outbox_messages AS o, outbox_messages_ids AS i, outbox_messages_numbers AS n WHERE false;

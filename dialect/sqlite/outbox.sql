@@ -429,10 +429,3 @@ RETURNING seq;
 DELETE FROM outbox_messages AS o
 WHERE {listed ?1} AND state = 'dead'
 RETURNING seq;
-
--- Fails if the outbox table or one of its columns is missing. It reads no rows.
--- name: probe
-SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
-       occurred_at, due_at, state, attempt, rejections, lease_owner, lease_token, lease_until, last_error, finished_at,
-       erased_at, unclassified, outage_error, outage_since, outage_seen_at
-FROM outbox_messages WHERE false;
