@@ -87,7 +87,7 @@ func isUpToDate(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
 		return false
 	}
 
-	if migratedByNewerRelease(ctx, db, d) {
+	if !hasIndexMigrations(d) || migratedByNewerRelease(ctx, db, d) {
 		return true
 	}
 

@@ -223,8 +223,7 @@ func isConcurrentIndexChange(err error) bool {
 // a build may wait for it. A failure on one table does not stop the others. Its callers ignore the error, because
 // buildMissingIndexes builds whatever is still missing.
 func buildIndexesOfSmallTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	hasIndexMigrations := len(skipIndexMigrationOptions(d)) > 0
-	if !hasIndexMigrations || migratedByNewerRelease(ctx, db, d) {
+	if !hasIndexMigrations(d) || migratedByNewerRelease(ctx, db, d) {
 		return nil
 	}
 
@@ -321,6 +320,9 @@ func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement st
 	}
 	return withLockTimeout(ctx, db, d, run) // MySQL or SQLite
 }
+
+// hasIndexMigrations is false for a custom dialect that has none of the [indexMigrationFiles].
+func hasIndexMigrations(d dialect.Dialect) bool { return len(skipIndexMigrationOptions(d)) > 0 }
 
 // skipIndexMigrationOptions returns options that make goose record the dialect's [indexMigrationFiles] without running
 // their SQL. [Up] and [BackTo] build and drop those indexes themselves.

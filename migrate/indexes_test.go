@@ -201,6 +201,7 @@ func TestD3_IndexOfALargeTablePrecedesTheConversion(t *testing.T) {
 
 	slow, err := service.Begin()
 	require.NoError(t, err)
+	defer func() { _ = slow.Rollback() }()
 	execute(t, slow, `INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'slow')`)
 
 	migrated := make(chan error, 1)

@@ -116,8 +116,10 @@ func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provi
 
 	// The builds precede the conversion, so that the previous release can run during them. They and the wait for its
 	// heartbeats can take long, so neither holds the migration lock.
-	if err := buildIndexes(ctx, db, d, progress); err != nil {
-		return fmt.Errorf("build indexes: %w", err)
+	if hasIndexMigrations(d) {
+		if err := buildIndexes(ctx, db, d, progress); err != nil {
+			return fmt.Errorf("build indexes: %w", err)
+		}
 	}
 
 	c := &conversion{db: db, d: d, target: secondSchemaVersion, progress: progress}

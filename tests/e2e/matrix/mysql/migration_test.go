@@ -107,7 +107,7 @@ func (c topology) testIndexBuildsTakeTheLock(t *testing.T) {
 		nodes[1].db.SetMaxOpenConns(1)
 
 		ctx, stop := context.WithTimeout(t.Context(), time.Second)
-		_ = build(ctx, nodes[1].db, dialect.MySQL) // Up ignores a failed build
+		_ = build(ctx, nodes[1].db, dialect.MySQL) // fails when the context times out
 		stop()
 		require.Zero(t, nodes[1].count(t, built))
 
