@@ -40,8 +40,9 @@ type conversion struct {
 	target   int // the schema version to reach
 	progress func(step string)
 
-	// stopped has the heartbeats that awaitStop has seen expire. If it is nil, heartbeats are ignored.
-	stopped heartbeatTimes
+	// stopped has the heartbeats that were live at firstPollAt. It is nil without awaitStop, and heartbeats are then ignored.
+	stopped     heartbeatTimes
+	firstPollAt time.Time
 }
 
 // conversionState is what the database says about migration 11. The schema version describes the tables. The history
@@ -205,6 +206,13 @@ func (c *conversion) applyInTransaction(ctx context.Context, conn *sql.Conn, sta
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
+
+	// The section disables this timeout too, but that does not reach its first statement, which waits for the locks.
+	if c.d.Name == dialect.Postgres.Name {
+		if _, err := tx.ExecContext(ctx, `SET LOCAL statement_timeout = 0`); err != nil {
+			return err
+		}
+	}
 
 	if err := c.execute(ctx, tx, statements); err != nil {
 		return err

@@ -36,43 +36,56 @@ type heartbeatTimes map[string]int64
 // awaitStop waits until no heartbeat is live, or another process has converted the tables. It fails as soon as a
 // heartbeat is written, which proves that its process is running.
 func (c *conversion) awaitStop(ctx context.Context) error {
-	// A heartbeat from before a change of the database's clock could otherwise look live for much longer.
-	deadline := time.Now().Add(heartbeatExpiry)
+	startedAt := time.Now()
 
-	for poll := 0; ; poll++ {
-		state, err := c.readState(ctx, c.db)
-		if err != nil {
+	for {
+		live, err := c.pollHeartbeats(ctx)
+
+		// A replica that is converting the tables has locked them, and the session's timeouts limit a read's wait.
+		isBlocked := isPostgresTimeout(err) && ctx.Err() == nil && time.Since(startedAt) < maxLockWait
+
+		switch {
+		case isBlocked:
+			c.progress("Waiting for another session that has locked the tables")
+		case err != nil:
 			return err
-		}
-		if state.schemaVersion == c.target {
+		case len(live) == 0:
 			return nil
-		}
-
-		var live []heartbeat
-		err = readLatest(ctx, c.db, c.d, func(q querier) (err error) {
-			live, err = c.requireNoNewHeartbeat(ctx, q)
-			return err
-		})
-		if err != nil {
-			// The heartbeat may be that of a replica which has converted the tables since the state was read.
-			state, readErr := c.readState(ctx, c.db)
-			if readErr == nil && state.schemaVersion == c.target {
-				return nil
-			}
-			return err
-		}
-
-		if len(live) == 0 || time.Now().After(deadline) {
+		case time.Since(c.firstPollAt) > heartbeatExpiry: // the database's clock has been set back since these were written
 			return nil
-		}
-
-		if poll == 0 {
+		default:
 			c.progress(fmt.Sprintf("Waiting up to %s for heartbeats to expire: %s", heartbeatExpiry, nameProcesses(live)))
 		}
+
 		if !timeutil.Sleep(ctx, heartbeatPollInterval) {
-			return fmt.Errorf("wait for the heartbeats of %s to expire: %w", nameProcesses(live), ctx.Err())
+			return fmt.Errorf("wait for heartbeats to expire: %w", ctx.Err())
 		}
 	}
+}
+
+// pollHeartbeats returns the live heartbeats that keep the conversion from starting.
+func (c *conversion) pollHeartbeats(ctx context.Context) (live []heartbeat, err error) {
+	state, err := c.readState(ctx, c.db)
+	if err != nil {
+		return nil, err
+	}
+	if state.schemaVersion == c.target {
+		return nil, nil
+	}
+
+	err = readLatest(ctx, c.db, c.d, func(q querier) (err error) {
+		live, err = c.requireNoNewHeartbeat(ctx, q)
+		return err
+	})
+	if err != nil {
+		// The heartbeat may be that of a replica which has converted the tables since the state was read.
+		state, readErr := c.readState(ctx, c.db)
+		if readErr == nil && state.schemaVersion == c.target {
+			return nil, nil
+		}
+	}
+
+	return live, err
 }
 
 // requireNoNewHeartbeat returns the live heartbeats. Its first call remembers them. A later call fails if one of them
@@ -84,6 +97,7 @@ func (c *conversion) requireNoNewHeartbeat(ctx context.Context, q querier) ([]he
 	}
 
 	if c.stopped == nil {
+		c.firstPollAt = time.Now()
 		c.stopped = heartbeatTimes{}
 		for _, h := range live {
 			c.stopped[h.id] = h.seenAt

@@ -55,7 +55,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 }
 
 // UpWithProgress is like [Up], and calls progress with a description of each step that can take long,
-// before that step begins. progress may be nil.
+// before that step begins. A step that waits is reported repeatedly. progress may be nil.
 func UpWithProgress(ctx context.Context, db *sql.DB, d dialect.Dialect, progress func(step string)) error {
 	p, err := newProvider(db, d)
 	if err != nil {

@@ -22,8 +22,9 @@ func (db *database) writeHeartbeat(age time.Duration) {
 			VALUES ('live', 'orders', 'web-1', '', '[]', 0, %s)`, db.at(time.Now().Add(-age).Unix())))
 }
 
-// onStep returns a progress function that calls fn at each step that contains text.
+// onStep returns a progress function that calls fn at the first step that contains text.
 func onStep(text string, fn func()) func(string) {
+	fn = sync.OnceFunc(fn)
 	return func(step string) {
 		if strings.Contains(step, text) {
 			fn()
@@ -33,7 +34,7 @@ func onStep(text string, fn func()) func(string) {
 
 func TestRunningProcessIsNamed(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, db *database) {
-		renew := onStep("Waiting", func() { db.writeHeartbeat(0) })
+		renew := func() { db.writeHeartbeat(0) }
 		requireRejected := func(err error) {
 			require.ErrorContains(t, err, `"orders" on host "web-1"`)
 			require.ErrorContains(t, err, "producers, webhooks and handlers that use Chain have no heartbeat")
@@ -44,14 +45,14 @@ func TestRunningProcessIsNamed(t *testing.T) {
 		one := db.contents()
 
 		db.writeHeartbeat(5 * time.Second)
-		requireRejected(migrate.UpWithProgress(t.Context(), db.DB, db.dialect, renew))
+		requireRejected(migrate.UpWithProgress(t.Context(), db.DB, db.dialect, onStep("Waiting", renew)))
 		require.Equal(t, one, db.contents())
 
 		require.NoError(t, db.up())
 		two := db.contents()
 
 		db.writeHeartbeat(5 * time.Second)
-		requireRejected(migrate.BackToWithProgress(t.Context(), db.DB, db.dialect, lastOfVersionOne, renew))
+		requireRejected(migrate.BackToWithProgress(t.Context(), db.DB, db.dialect, lastOfVersionOne, onStep("Waiting", renew)))
 		require.Equal(t, two, db.contents())
 	})
 }
@@ -94,6 +95,29 @@ func TestHeartbeatOfAnUpgradedReplicaIsNoObstacle(t *testing.T) {
 
 		require.NoError(t, migrate.UpWithProgress(t.Context(), db.DB, db.dialect, upgradeAnother))
 	})
+}
+
+func TestStatementTimeoutEndsNoWaitForAnotherReplica(t *testing.T) {
+	db := newPostgres(t)
+	db.createVersionOne()
+	db.writeHeartbeat(0)
+	replica := connect(t, db.dialect, db.driver, db.dsn+"&statement_timeout=1000")
+
+	converting, err := db.Begin()
+	require.NoError(t, err)
+	defer func() { _ = converting.Rollback() }()
+
+	lock := onStep("heartbeats to expire", func() {
+		_, err := converting.Exec(`LOCK TABLE inbox_schema; DELETE FROM inbox_schema_routers`)
+		require.NoError(t, err)
+	})
+	unlock := onStep("another session", func() { require.NoError(t, converting.Commit()) })
+
+	require.NoError(t, migrate.UpWithProgress(t.Context(), replica.DB, db.dialect, func(step string) {
+		lock(step)
+		unlock(step)
+	}))
+	db.requireVersion(2)
 }
 
 // upTogether calls Up from several pools, as replicas do at startup.

@@ -13,8 +13,9 @@ func TestBlockingSessionIsNamed(t *testing.T) {
 	for name, c := range map[string]struct {
 		open           func(*testing.T) *database
 		readID, prefix string
+		timeout        string // shorter than the wait for a lock
 	}{
-		"postgres": {open: newPostgres, readID: `SELECT pg_backend_pid()`, prefix: "pid"},
+		"postgres": {open: newPostgres, readID: `SELECT pg_backend_pid()`, prefix: "pid", timeout: "&statement_timeout=1500"},
 		"mysql":    {open: newMySQL, readID: `SELECT CONNECTION_ID()`, prefix: "connection"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -34,7 +35,8 @@ func TestBlockingSessionIsNamed(t *testing.T) {
 
 			// Writers get through between the attempts.
 			write := onStep("Retrying", func() { db.exec(`UPDATE outbox_messages SET attempt = 4 WHERE seq = 5`) })
-			err = migrate.UpWithProgress(t.Context(), db.DB, db.dialect, write)
+			owner := connect(t, db.dialect, db.driver, db.dsn+c.timeout)
+			err = migrate.UpWithProgress(t.Context(), owner.DB, db.dialect, write)
 
 			require.ErrorContains(t, err, fmt.Sprintf("%s %d (", c.prefix, id))
 			require.Equal(t, before, db.contents(), "the previous release can restart")
