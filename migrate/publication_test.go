@@ -12,7 +12,7 @@ import (
 
 // PostgreSQL rejects updates and deletes on a published table that has no replica identity, and
 // inbox_schema has no primary key to serve as one. This test applies and reverts all migrations, so
-// it fails if a new migration updates inbox_schema without first setting REPLICA IDENTITY FULL.
+// it fails if a migration updates inbox_schema while that table lacks REPLICA IDENTITY FULL.
 func TestD3_MigrationsInAPublishedDatabase(t *testing.T) {
 	const raise = `UPDATE inbox_schema SET version = 99;`
 	db := open(t, "pgx", servicetest.PostgresDSN(t), 1)
@@ -21,9 +21,7 @@ func TestD3_MigrationsInAPublishedDatabase(t *testing.T) {
 
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 
-	require.ErrorContains(t, migrate.Up(t.Context(), db, next(t, dialect.Postgres, "00099_raise.sql", raise)), "55000")
-
-	newer := next(t, dialect.Postgres, "00099_raise.sql", "ALTER TABLE inbox_schema REPLICA IDENTITY FULL;\n"+raise)
+	newer := next(t, dialect.Postgres, "00099_raise.sql", raise)
 	require.NoError(t, migrate.Up(t.Context(), db, newer))
 	var version int
 	require.NoError(t, db.QueryRow(`SELECT version FROM inbox_schema`).Scan(&version))

@@ -306,3 +306,4 @@ CREATE INDEX IF NOT EXISTS inbox_messages_age ON inbox_messages USING brin (reco
 -- A dump or another tool may have lost the table's replica identity.
 ALTER TABLE inbox_schema REPLICA IDENTITY FULL;
 UPDATE inbox_schema SET version = 1;
+ALTER TABLE inbox_schema REPLICA IDENTITY DEFAULT;
