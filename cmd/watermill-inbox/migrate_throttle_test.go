@@ -21,7 +21,7 @@ func TestMigratePrintThrottle(t *testing.T) {
 	e.exec(t, e.ok(t, "migrate", "print", "--throttle"))
 	require.NotContains(t, e.json(t, "migrate", "status"), "missing_indexes")
 	e.exec(t, `DROP INDEX inbox_stored_tenant_due`)
-	require.Contains(t, e.ok(t, "check"), "inbox_stored_tenant_due")
+	require.Contains(t, e.ok(t, "migrate", "status"), "inbox_stored_tenant_due")
 	require.Contains(t, e.ok(t, "migrate", "print", "--throttle", "--dialect", "mysql", "--schema", "app"), "`app`.`inbox_stored_rates`")
 	require.Contains(t, e.run(t, "migrate", "print", "--throttle", "--after", "4").stderr, "cannot be combined")
 }

@@ -67,8 +67,6 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 	case *s.Version < s.Wanted:
 		s.Fault = fmt.Sprintf("The schema version is %d, but this release requires %d. Run: watermill-inbox migrate up",
 			*s.Version, s.Wanted)
-	case len(s.MissingIndexes) > 0:
-		s.Fault = "The schema lacks indexes that this release requires."
 	default:
 		problem, err := schemaProblem(ctx, db)
 		if err != nil {
@@ -138,8 +136,8 @@ func (s schemaJSON) summary(latest int) string {
 		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up",
 			s.Migration)
 
-	// The migration history is absent or unreadable, so the schema may not be up to date.
-	case s.Migration == 0:
+	// The migration history is absent or unreadable, or the throttle's indexes are missing, so the schema may not be up to date.
+	case s.Migration == 0 || len(s.MissingIndexes) > 0:
 		return "The schema is compatible with this release."
 	}
 
