@@ -1,6 +1,7 @@
 package versiontwo_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,16 +32,18 @@ func TestReplicasRestoreTheVersionRowsTogether(t *testing.T) {
 
 func TestTablesOfAnotherToolGetTheirVersion(t *testing.T) {
 	for version := 1; version <= 2; version++ {
-		onEachDatabase(t, func(t *testing.T, db *database) {
-			require.NoError(t, db.up())
-			if version == 1 {
-				require.NoError(t, db.back())
-			}
-			db.exec(`DROP TABLE inbox_schema_history`, `DELETE FROM inbox_schema`)
+		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
+			onEachDatabase(t, func(t *testing.T, db *database) {
+				require.NoError(t, db.up())
+				if version == 1 {
+					require.NoError(t, db.back())
+				}
+				db.exec(`DROP TABLE inbox_schema_history`, `DELETE FROM inbox_schema`)
 
-			require.NoError(t, db.up())
+				require.NoError(t, db.up())
 
-			db.requireVersion(version)
+				db.requireVersion(version)
+			})
 		})
 	}
 }
