@@ -153,7 +153,7 @@ func readFacts(t *testing.T, r release, db *database) []string {
 var unstableFields = []string{"Now", "OldestAge", "Stalled", "oldest_age_seconds", "sentence"}
 
 // wording matches everything but the counts in a line of the summary.
-var wording = regexp.MustCompile(`up to .*|\D+`)
+var wording = regexp.MustCompile(`(up to|last heartbeat) .*|\D+`)
 
 // flatten returns a line with the path of each value in a decoded JSON document.
 func flatten(path string, value any) (lines []string) {

@@ -62,7 +62,7 @@ func (s *service) fillOutbox() {
 	require.NoError(s.t, err)
 	s.forward(unavailableBroker{}, func() {
 		s.awaitRows(1, `outbox_messages WHERE outage_error IS NOT NULL`)
-		s.awaitRows(1, `inbox_schema_routers WHERE standalone`)
+		s.awaitRows(1, `inbox_schema_routers WHERE standalone AND forwards`)
 	})
 }
 
