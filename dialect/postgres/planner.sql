@@ -146,19 +146,3 @@ SELECT concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2],
               set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),
               set_config('max_parallel_workers_per_gather', s[6], true))
 FROM string_to_array($1::text, ' ') AS s;
-
--- Reports whether the indexes of migration 5 are valid, on every partition. It ignores a table that
--- search_path does not find. It reads only the catalog, so it needs no privilege on the tables and
--- waits for no lock on them. See indexes in database.sql for the names.
--- name: has_indexes
-WITH RECURSIVE wanted(tab, names) AS (
-    VALUES (to_regclass('inbox_stored')::oid, ARRAY['inbox_stored_keyed', 'inbox_stored_failed', 'inbox_stored_failed_key']),
-           (to_regclass('outbox_messages')::oid, ARRAY['outbox_messages_keyed', 'outbox_messages_topic', 'outbox_messages_listed'])
-    UNION ALL
-    SELECT p.inhrelid, w.names FROM wanted AS w JOIN pg_catalog.pg_inherits AS p ON p.inhparent = w.tab
-)
-SELECT coalesce(bool_and(string_to_array(replace(array_to_string(w.names, ' '), '"', ''), ' ') <@ ARRAY(
-    SELECT regexp_replace(n.relname, '_[0-9]+$', '') COLLATE "default"
-    FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS n ON n.oid IN (i.indexrelid, pg_partition_root(i.indexrelid))
-    WHERE i.indrelid = w.tab AND i.indisvalid)), false)
-FROM wanted AS w WHERE (SELECT relkind FROM pg_catalog.pg_class WHERE oid = w.tab) = 'r';

@@ -1,13 +1,4 @@
--- The statement that selects the NAME_indexed variants of other statements, and the parts that keep
--- statements on their indexes, for SQLite.
-
--- Reports whether the indexes of migration 5 exist. The library replaces each name with the
--- configured one in double quotes, which trim removes.
--- name: has_indexes
-SELECT count(*) = 8 FROM sqlite_master
-WHERE type = 'index' AND name IN (
-    trim('inbox_stored_keyed', '"'), trim('inbox_stored_failed', '"'), trim('inbox_stored_failed_key', '"'), trim('inbox_stored_seq', '"'),
-    trim('outbox_messages_keyed', '"'), trim('outbox_messages_topic', '"'), trim('outbox_messages_listed', '"'), trim('outbox_messages_seq', '"'));
+-- Parts that keep statements on their indexes, for SQLite.
 
 -- SQLite keeps the statistics of the last ANALYZE, however much a table has changed since. If they
 -- show few rows, or only one consumer or key, a table scan seems cheapest. The statements prevent that
@@ -115,7 +106,6 @@ scan(ordering_key) AS NOT MATERIALIZED (
 )
 
 -- The next four parts read the unfinished rows with and without an ordering key from separate indexes.
--- They need the indexes of migration 5.
 
 -- The number of rows o that meet the condition {1}, which names a state and ends with a LIMIT.
 -- part: count_inbox

@@ -2,27 +2,18 @@ package sqlrun
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file has two ways to keep statements on their indexes. It changes PostgreSQL's planner settings for a
-// transaction, so that table scans are disabled. It also replaces a statement with its "_indexed" variant if the
-// optional indexes on inbox_stored and outbox_messages (migration 5) exist.
+// This file keeps statements on their indexes. It changes PostgreSQL's planner settings for a transaction, so that
+// table scans are disabled.
 
-// IndexedSuffix ends the name of a statement that replaces another once the optional indexes on inbox_stored and
-// outbox_messages (migration 5) exist. Both statements have the same arguments and results.
-const IndexedSuffix = "_indexed"
-
-// recheckAfter is how long the presence of the indexes, and the finding that tables are large, are cached.
+// recheckAfter is how long the finding that tables are large is cached.
 const recheckAfter = 10 * time.Second
 
 // recheckSmallAfter is how long the finding that tables are small is cached. Measuring them costs four
@@ -34,15 +25,9 @@ const recheckSmallAfter = 100 * time.Millisecond
 // A database that believes a table to be small reads all of it, and PostgreSQL keeps that plan while the table grows.
 // The library therefore changes the planner settings to disable such plans for its own statements. The change costs a
 // round trip, which is too much for statements that run for every message in a handler's transaction; see
-// dialect/postgres/planner.sql. A dialect without that file changes nothing and reports no indexes.
+// dialect/postgres/planner.sql. The other databases have no such settings.
 type planner struct {
-	sql dialect.Queries
-
-	// The cached result of [Runner.HasOptionalIndexes], and when it expires.
-	mu                sync.Mutex
-	indexed           bool
-	indexedValidUntil time.Time
-
+	sql   dialect.Queries
 	sizes sync.Map // statement name to tableSize; see [Runner.UseIndexesIfSmall]
 }
 
@@ -181,125 +166,14 @@ func (r *Runner) WithoutScansThenRestore(fn func(context.Context) error) func(co
 	}
 }
 
-// HasOptionalIndexes reports whether the optional indexes on inbox_stored and outbox_messages (migration 5) exist. It
-// caches the answer. When the cached answer has expired, it runs a query, in the transaction of ctx if there is one.
-func (r *Runner) HasOptionalIndexes(ctx context.Context) (indexed bool, err error) {
-	if r.planner.sql["has_indexes"] == "" {
-		return false, nil
-	}
-
-	r.planner.mu.Lock()
-	indexed = r.planner.indexed
-	until := r.planner.indexedValidUntil
-	r.planner.mu.Unlock()
-
-	if time.Now().Before(until) {
-		return indexed, nil
-	}
-
-	if err := r.scanPlannerRow(ctx, r.planner.sql["has_indexes"], nil, &indexed); err != nil {
-		return false, err
-	}
-
-	r.planner.mu.Lock()
-	defer r.planner.mu.Unlock()
-
-	validFor := recheckAfter
-	if indexed {
-		validFor = max(recheckAfter, r.TrustIndexes)
-	}
-
-	r.planner.indexed = indexed
-	r.planner.indexedValidUntil = time.Now().Add(validFor)
-
-	return indexed, nil
-}
-
-// LacksIndexes reports whether the dialect can use the optional indexes on inbox_stored and outbox_messages (migration
-// 5), and they are known to be missing. It is not the negation of [Runner.HasOptionalIndexes]: it returns false after
-// an error and for a dialect without such indexes, so that the router's startup warns only if a migration would help.
-// It uses a separate transaction, so that an ignored error cannot abort a transaction in ctx.
-func (r *Runner) LacksIndexes(ctx context.Context) bool {
-	if r.planner.sql["has_indexes"] == "" {
-		return false
-	}
-
-	var indexed bool
-	err := r.work.Do(uow.Detach(ctx), func(ctx context.Context) (err error) {
-		indexed, err = r.HasOptionalIndexes(ctx)
-		return err
-	}, uow.ReadOnly())
-	if err != nil {
-		return false
-	}
-
-	return !indexed
-}
-
-// runVariant calls run with the SQL of the named statement, or of its "_indexed" variant if the optional indexes on
-// inbox_stored and outbox_messages (migration 5) exist. It may run a query first, as [Runner.HasOptionalIndexes] does.
-// It calls run a second time, with the plain statement, if the variant fails for a missing index.
-func runVariant[T any](
-	ctx context.Context, r *Runner, name string, run func(query string) (T, error),
-) (result T, err error) {
-	if replacement := r.sql[name+IndexedSuffix]; replacement != "" {
-		indexed, err := r.HasOptionalIndexes(ctx)
-		if err != nil {
-			return result, err
-		}
-
-		if indexed {
-			// If an index has been dropped since the last check, the plain statement runs instead.
-			result, err := run(replacement)
-			if !r.RecordIfIndexDropped(err) {
-				return result, err
-			}
-		}
-	}
-
-	return run(r.sql[name])
-}
-
-// RecordIfIndexDropped reports whether err means that a statement names an index which no longer exists, as after a down
-// migration. If so, it also caches that the indexes are missing, so that [Runner.HasOptionalIndexes] reports false.
-//
-// The caller can then run the plain statement in the same transaction. Only statements for MySQL and SQLite name
-// indexes, and there the error leaves the transaction usable. The exception is a MySQL statement that consists of
-// several steps: if a step after the first has the error, the commit fails, and only the next call succeeds.
-func (r *Runner) RecordIfIndexDropped(err error) bool {
-	if err == nil {
-		return false
-	}
-
-	const keyDoesNotExist = 1176 // MySQL; SQLite's error is recognized by its text
-	indexMissing := dberror.MySQLNumber(err) == keyDoesNotExist || strings.Contains(err.Error(), "no such index")
-	if !indexMissing {
-		return false
-	}
-
-	r.planner.mu.Lock()
-	defer r.planner.mu.Unlock()
-
-	r.planner.indexed = false
-	r.planner.indexedValidUntil = time.Now().Add(recheckAfter)
-	return true
-}
-
-// scanPlannerRow runs the SQL in statement, in the transaction of ctx if there is one, and scans its row, if
-// any, into dest.
+// scanPlannerRow runs the SQL in statement, in the transaction of ctx, and scans its row, if any, into dest.
 func (r *Runner) scanPlannerRow(ctx context.Context, statement string, args []any, dest ...any) error {
 	conn, err := backend.Of(r.work).StoreConn(ctx)
-	if err != nil && !errors.Is(err, uow.ErrNoTransaction) {
+	if err != nil {
 		return err
 	}
-	inTransaction := err == nil
 
-	query := backend.Of(r.work).Look // queries without a transaction
-	if inTransaction {
-		query = conn.Query
-	}
-
-	rows, err := query(ctx, statement, args...)
+	rows, err := conn.Query(ctx, statement, args...)
 	if err != nil {
 		return err
 	}

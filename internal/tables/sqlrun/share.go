@@ -16,10 +16,9 @@ type sharedReadKey struct{}
 // the round trips for the transaction and the planner settings. If the dialect has no such settings, fn gets no
 // transaction. A transaction in ctx is ignored, unless it comes from an enclosing InSharedReadTx.
 //
-// fn may be called twice. Suppose that a query fails for a missing optional table, and fn continues without its
-// result. The failure has aborted the transaction, so the next query or the commit fails too. InSharedReadTx then calls
-// fn again without a transaction, so that the queries fail independently. There is no second call if ctx is canceled,
-// or if fn has returned an error that would recur, such as a statement timeout; see wouldRecur.
+// fn may be called twice. If the transaction fails for a reason of its own, such as a lost connection, InSharedReadTx
+// calls fn again without a transaction. There is no second call if ctx is canceled, or if fn has returned an error that
+// would recur, such as a statement timeout; see wouldRecur.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
 func (r *Runner) InSharedReadTx(ctx context.Context, fn func(context.Context) error) error {

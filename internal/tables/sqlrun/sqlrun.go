@@ -1,5 +1,5 @@
-// Package sqlrun runs the named statements of a dialect. It selects their index variants, changes the
-// planner settings, and decides when a read needs a transaction.
+// Package sqlrun runs the named statements of a dialect. It changes the planner settings, and
+// decides when a read needs a transaction.
 package sqlrun
 
 import (
@@ -20,7 +20,7 @@ import (
 const MaxTxRetries = 5
 
 // NoStatement is the name of a statement that does nothing, returns no rows and never fails.
-// [Runner.FirstAvailable] returns it if a custom dialect lacks a statement, so that callers need no special case. Only
+// [Runner.FirstAvailable] returns it if a database needs no statement for a step, so that callers need no special case. Only
 // EachWithoutTx and RowWithoutTx differ: they return [errors.ErrUnsupported] for it.
 const NoStatement = ""
 
@@ -29,11 +29,6 @@ type Scan = sqlrows.Scan
 
 // A Runner runs statements by name. It is safe for concurrent use.
 type Runner struct {
-	// TrustIndexes extends how long [Runner.HasOptionalIndexes] caches that the optional indexes on inbox_stored and
-	// outbox_messages (migration 5) exist. A value up to the default of 10 seconds has no effect. The console sets it,
-	// so that an open page does not check the indexes at every refresh.
-	TrustIndexes time.Duration
-
 	work    *uow.UnitOfWork
 	sql     dialect.Queries
 	err     error
@@ -48,20 +43,20 @@ func New(work *uow.UnitOfWork, files ...string) *Runner {
 		return r
 	}
 
-	r.planner.sql, _ = work.Dialect().Load("planner.sql") // statements work without the file, only slower
+	r.planner.sql, r.err = work.Dialect().Load("planner.sql")
+	if r.err != nil {
+		return r
+	}
+
+	// Load has checked that the whole dialect is complete.
 	for _, file := range files {
-		queries, err := work.Dialect().Load(file)
+		queries, err := work.Dialect().Queries(file)
 		maps.Copy(r.sql, queries)
 		r.err = errors.Join(r.err, err)
 	}
 
 	return r
 }
-
-// FailingRunner returns a runner whose statements and transactions fail with err.
-//
-// It lets a constructor that returns no error report the problem when the runner is first used.
-func FailingRunner(err error) *Runner { return &Runner{err: err} }
 
 // Err returns the error that makes the runner unusable, or nil.
 func (r *Runner) Err() error { return r.err }
@@ -110,9 +105,7 @@ func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, err
 		return 0, err
 	}
 
-	return runVariant(ctx, r, name, func(query string) (int64, error) {
-		return conn.Exec(ctx, query, args...)
-	})
+	return conn.Exec(ctx, r.sql[name], args...)
 }
 
 // Each runs a statement in the transaction of ctx, and calls fn for every row. fn must not run other
@@ -139,8 +132,7 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 // RunOrDefer only queues the statement, which saves a round trip. The statement is then sent together with the
 // transaction's next one, whose call returns the error of either.
 func (r *Runner) RunOrDefer(ctx context.Context, name string) error {
-	// A statement with an index variant is not deferred, because only Run chooses between the two.
-	mayDefer := r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix)
+	mayDefer := r.err == nil && r.Has(name)
 	if mayDefer && backend.Of(r.work).DeferSetup(ctx, r.sql[name]) {
 		return nil
 	}
@@ -169,9 +161,7 @@ func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, 
 		return nil, err
 	}
 
-	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) {
-		return conn.Query(ctx, query, args...)
-	})
+	return conn.Query(ctx, r.sql[name], args...)
 }
 
 // conn returns the connection of the transaction in ctx. It fails if there is none or the runner is unusable.

@@ -4,48 +4,29 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"testing"
-	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-const file = "planner.sql" // it requires no statement
+const file = "schema.sql"
 
 var errStale = errors.New("the prepared statement is stale")
 
-// newWork returns a database whose statements read and write one row, or two rows as index variants.
-func newWork(t *testing.T, indexed bool) *uow.UnitOfWork {
+// newWork returns an empty database for which errStale is retryable.
+func newWork(t *testing.T) *uow.UnitOfWork {
 	t.Helper()
 
 	db, err := sql.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=busy_timeout(5000)")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 
-	_, err = db.ExecContext(t.Context(), "CREATE TABLE numbers (n INTEGER)")
-	require.NoError(t, err)
-
 	d := dialect.SQLite
-	d.SQL = fstest.MapFS{file: {Data: fmt.Appendf(nil, `
--- name: has_indexes
-SELECT %t;
--- name: read
-VALUES (1);
--- name: read_indexed
-VALUES (1), (2);
--- name: write
-INSERT INTO numbers VALUES (1);
--- name: write_indexed
-INSERT INTO numbers VALUES (1), (2);
-`, indexed)}}
-
 	d.Classify = func(err error) dialect.Class {
 		if errors.Is(err, errStale) {
 			return dialect.Retryable
@@ -56,29 +37,9 @@ INSERT INTO numbers VALUES (1), (2);
 	return uow.New(uow.SQL(db), d)
 }
 
-func TestEveryCallSelectsTheIndexVariant(t *testing.T) {
-	for indexed, want := range map[bool]int{false: 1, true: 2} {
-		work := newWork(t, indexed)
-		ctx := t.Context()
-		db := sqlrun.New(work, file)
-
-		written, err := db.ExecInNewTx(ctx, "write")
-		require.NoError(t, err)
-		require.EqualValues(t, want, written)
-
-		rows, err := sqlrun.AllInNewTx(ctx, db, "read", nil, sqlrun.Column[int])
-		require.NoError(t, err)
-		require.Len(t, rows, want)
-
-		rows, err = optional.Query(ctx, optional.New(work, file), "read", nil, sqlrun.Column[int])
-		require.NoError(t, err)
-		require.Len(t, rows, want, "a read without a transaction")
-	}
-}
-
 func TestMissingStatementIsSkipped(t *testing.T) {
-	db := sqlrun.New(newWork(t, false), file)
-	require.Equal(t, "read", db.FirstAvailable("missing", "read", "write"))
+	db := sqlrun.New(newWork(t), file)
+	require.Equal(t, "version", db.FirstAvailable("missing", "version", "inspect"))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // any call of the database would fail
@@ -96,7 +57,7 @@ func TestMissingStatementIsSkipped(t *testing.T) {
 }
 
 func TestFallback(t *testing.T) {
-	db := sqlrun.New(newWork(t, false), file)
+	db := sqlrun.New(newWork(t), file)
 	errTimeout := errors.New("statement timeout")
 	errRepeated := errors.New("the read was repeated")
 	again := func() error { return errRepeated }

@@ -44,9 +44,7 @@ func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (u
 		return nil, errors.ErrUnsupported
 	}
 
-	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) {
-		return backend.Of(r.work).Look(ctx, query, args...)
-	})
+	return backend.Of(r.work).Look(ctx, r.sql[name], args...)
 }
 
 // Autocommit is like [Runner.EachWithoutTx] for a write, which runs at the server's default isolation level. It returns

@@ -94,7 +94,7 @@ var otherOperations = []operation{
 		}
 
 		for _, statement := range f.statements {
-			if strings.HasSuffix(statement, " available") || strings.HasPrefix(statement, "database.sql ") {
+			if strings.HasPrefix(statement, "indexes.sql ") || strings.HasPrefix(statement, "database.sql ") {
 				f.statement(ctx, statement)
 			}
 		}
