@@ -408,7 +408,7 @@ FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS 
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
 -- name: stats
-{stats {earliest_indexed}};
+{stats {earliest}};
 
 -- Whether the row o matches the filters $2 to $7 of the list statement.
 -- part: fits

@@ -51,10 +51,6 @@ JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64
 -- part: claims
 JSON_TABLE($1, '$[*]' COLUMNS (lease_token VARBINARY(64) PATH '$.lease_token', NESTED PATH '$.seqs[*]' COLUMNS (seq BIGINT PATH '$'))) AS g
 
--- Like consumers_in, for a step without {select_deep}. The hint in {1} is FORCE INDEX FOR GROUP BY.
--- part: each_consumer
-(SELECT consumer, {now} AS now FROM {1} GROUP BY consumer) AS k
-
 -- An optimizer workaround: a one-row derived table, aliased a, with the select list {1}. The UNION
 -- stops the optimizer from treating its values as constants.
 --

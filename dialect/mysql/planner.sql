@@ -149,15 +149,8 @@ FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
 -- Further result columns of a claim. stored.sql overrides this part.
 -- part: and_expired
 
--- The earliest due time of the unclaimed rows. Only the first $1 rows with an ordering key count.
--- part: earliest
-(SELECT MIN(due_at) FROM (
-    (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL ORDER BY due_at LIMIT 1)
-    UNION ALL
-    (SELECT MIN(due_at) FROM (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS f)) AS oldest)
-
 -- The earliest due time of all unclaimed rows.
--- part: earliest_indexed
+-- part: earliest
 (SELECT due_at FROM {table} FORCE INDEX ({table}_time) WHERE {of_queue 2} state = '{waiting}' ORDER BY due_at LIMIT 1)
 
 -- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
@@ -178,8 +171,3 @@ FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
 -- Like in_state, for the rows after the sequence number k.after_seq, in sequence order.
 -- part: after_cursor
 {in_state inbox_stored_listed} AND o.seq > k.after_seq
-
--- Joins the unfinished rows y after the ordering key {1}. outbox.sql and stored.sql override this part.
--- It serves copies of those files from earlier releases.
--- part: keys_after
-{anew '' AS nothing} STRAIGHT_JOIN {table} AS y FORCE INDEX ({table}_order) ON {of_queue 11} y.lane > CONCAT({1}, a.nothing)

@@ -18,11 +18,6 @@ IF({1} > 0, {1}, -9223372036854775807)
 -- part: inbox_rows
 (SELECT COUNT(*) FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
--- The hash of {1}, which lists a consumer name and an idempotency key. A collision only delays the
--- deletion of an unrelated row.
--- part: key_hash
-CRC32(CONCAT_WS(' ', {1}))
-
 -- The expired inbox rows h after the cursor.
 -- part: expired_inbox
 FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)

@@ -259,4 +259,4 @@ WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
 -- name: stats
-{stats {earliest_indexed}};
+{stats {earliest}};

@@ -1,7 +1,7 @@
 -- The claims of package router/throttle, for PostgreSQL. They need migrations/optional/throttle.sql.
 -- Times are microseconds since the Unix epoch.
 
--- Reports whether the tables exist, and the indexes are valid on every partition; see has_indexes in planner.sql.
+-- Reports whether the tables exist, and the indexes are valid on every partition.
 -- name: installed
 WITH RECURSIVE tables(tab) AS (
     SELECT to_regclass('inbox_stored')::oid

@@ -97,14 +97,6 @@ scan(ordering_key, n) AS NOT MATERIALIZED (
 -- part: ready_within
 (SELECT 1 FROM ready LIMIT 1 OFFSET {1}) IS NULL
 
--- Like scan_ready, but lists every key.
--- part: scan_all
-scan(ordering_key) AS NOT MATERIALIZED (
-    SELECT ({first_key {1}})
-    UNION ALL
-    SELECT ({next_key}) FROM scan WHERE scan.ordering_key IS NOT NULL
-)
-
 -- The next four parts read the unfinished rows with and without an ordering key from separate indexes.
 
 -- The number of rows o that meet the condition {1}, which names a state and ends with a LIMIT.
