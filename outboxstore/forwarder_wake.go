@@ -21,9 +21,9 @@ import (
 // database's signal that another process has committed rows.
 type watchedQueue interface {
 	// Watch calls notified for each notification, and wake when the queue may have due rows for
-	// another reason, until stop is called. If polled is true, the store also polls for the queue, so
-	// an idle forwarder does not have to.
-	Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool)
+	// another reason, until stop is called. The store also polls for the queue, so an idle forwarder
+	// does not have to.
+	Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func())
 }
 
 // recheckAfter is the time from the last notification to one extra claim.
@@ -64,8 +64,8 @@ func (r *forwarderRun) watchCommits(ctx context.Context) (stop func()) {
 // It sets r.sourcePolls if the inbox polls for this queue.
 func (r *forwarderRun) subscribeToNotifications(ctx context.Context, notified func()) (stop func()) {
 	if queue, ok := r.f.source.(watchedQueue); ok {
-		stop, r.sourcePolls = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
-		return stop
+		r.sourcePolls = true
+		return queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
 	}
 
 	if r.f.servesInbox() { // a queue in memory, which no other process can change

@@ -72,7 +72,7 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 // loadQueries stores the statements of the dialect that the unit of work runs itself. All of them are optional, so it
 // ignores the errors. A missing statement is stored as "", and the code that would run it is skipped.
 func (w *UnitOfWork) loadQueries() {
-	database, _ := w.dialect.Queries("database.sql") // a custom dialect may omit this file
+	database, _ := w.dialect.Queries("database.sql") // the stores report a dialect that does not load
 	w.warningsQuery = database["warnings"]
 	w.sequencesQuery = database["sequence_warnings"]
 	w.rowSecurityQuery = database["row_security"]

@@ -77,12 +77,6 @@ SELECT 1 FROM inbox_messages FORCE INDEX (PRIMARY)
 WHERE consumer = $1 AND message_id >= 0x0001 AND message_id < 0x01
 ORDER BY message_id LIMIT 1;
 
--- The CRC32 hash of {1}, which lists a consumer name and an idempotency key. The purge statement
--- keeps an inbox row if a dead message or a message in a retry queue has the same hash. A collision
--- is harmless: it only delays the deletion of an unrelated row.
--- part: key_hash
-CRC32(CONCAT_WS(' ', {1}))
-
 -- Deletes old rows from inbox_stored_numbers, which gains a row for each reserved block of sequence
 -- numbers. The newest row is kept.
 --

@@ -30,7 +30,7 @@ pending
 -- part: and_topic
 
 -- The last column of a claim.
--- part: and_expired
+-- part: and_last_column
 , o.unclassified
 
 -- part: keys_after

@@ -142,12 +142,9 @@ UPDATE (SELECT w.seq, SUM(w.bytes) OVER (ORDER BY w.since, w.seq ROWS UNBOUNDED 
 SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $1, o.lease_token = $2, o.lease_until = {now} + $3
 WHERE g.bytes_before < $10;
 SELECT s.stop, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until{and_expired}
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until{and_last_column}
 FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
     JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', expired TINYINT PATH '$[5]')) AS g {row {table}} AND o.lease_token = $2) ON true;
-
--- Further result columns of a claim. stored.sql overrides this part.
--- part: and_expired
 
 -- The earliest due time of all unclaimed rows.
 -- part: earliest

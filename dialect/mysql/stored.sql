@@ -194,8 +194,8 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 -- name: claim_due_keys
 {claim_due_keys};
 
--- Overrides the part in planner.sql.
--- part: and_expired
+-- The last column of a claim.
+-- part: and_last_column
 , g.expired AS lease_expired
 
 -- Overrides the part in planner.sql. For a retry queue, it includes the rows of the main queue, because

@@ -11,15 +11,6 @@ SELECT g.key + 1,
        ) WHERE rejections > 0) END
 FROM json_each(?2) AS g;
 
--- The first rows of the queue g that have no ordering key. {1} is their state and an optional order.
--- part: unkeyed_rows
-(SELECT due_at, rejections FROM inbox_stored WHERE consumer = g.value AND ordering_key IS NULL AND state = {1} LIMIT ?1)
-
--- The first unfinished rows of the queue g that have an ordering key.
--- part: keyed_rows
-(SELECT state, due_at, rejections FROM inbox_stored
-           WHERE consumer = g.value AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1)
-
 -- The number of dead messages in the queue g. {1} selects the dead rows o.
 -- part: count_dead
 (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = g.value AND {1}

@@ -89,12 +89,9 @@ func (c catalogSQL) quoteName(name string) string {
 // match a table of the application.
 var libraryTables = []string{
 	"inbox_failures", "inbox_messages",
-	"inbox_schema", "inbox_schema_activity", "inbox_schema_attempts", "inbox_schema_pause_ends", "inbox_schema_pauses",
-	"inbox_schema_reports", "inbox_schema_routers",
-	"inbox_stored", "inbox_stored_expiries", "inbox_stored_marks", "inbox_stored_numbers", "inbox_stored_overruns",
-	"inbox_stored_rates", "inbox_stored_throttles",
-	"outbox_messages", "outbox_messages_errors", "outbox_messages_ids", "outbox_messages_marks",
-	"outbox_messages_numbers", "outbox_messages_recurring", "outbox_messages_schedules", "outbox_messages_unclassified",
+	"inbox_schema", "inbox_schema_activity", "inbox_schema_attempts", "inbox_schema_pauses", "inbox_schema_routers",
+	"inbox_stored", "inbox_stored_numbers", "inbox_stored_overruns", "inbox_stored_rates", "inbox_stored_throttles",
+	"outbox_messages", "outbox_messages_ids", "outbox_messages_numbers", "outbox_messages_recurring", "outbox_messages_schedules",
 }
 
 // migratorTables has the default names of the tables that package migrate creates for itself.

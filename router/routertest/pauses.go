@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
@@ -20,7 +19,7 @@ type timedPause struct {
 func (h *Harness) readTimedPauses() (all []timedPause, err error) {
 	for _, table := range []*pauses.Table{storeapi.InboxOf(h.Inbox).SQL().Pauses, storeapi.OutboxOf(h.Outbox).Pauses} {
 		remaining, err := table.Remaining(h.ctx)
-		if optional.IgnoreUnsupported(err) != nil {
+		if err != nil {
 			return nil, err
 		}
 

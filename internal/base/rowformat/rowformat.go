@@ -3,7 +3,7 @@
 // and the delivery header in the metadata. It also derives consumer names and the message IDs of
 // CloudEvents.
 //
-// These formats must not change, because earlier releases share the same tables. Each dialect's
+// These formats must not change, because the tables hold rows of earlier releases. Each dialect's
 // parts.sql file contains their SQL equivalents. Do not encode further state in consumer names or
 // in last_error.
 //

@@ -16,12 +16,10 @@ import (
 //
 //   - The gauge ignores inbox rows that are retained for dead or retrying messages. When such a row
 //     is released, it can raise the gauge until the next purge.
-//   - Without the indexes of migration 5, the query ignores inbox rows that have an idempotency key.
 //   - The query runs at most every 5 seconds. It starts where this process's purge has stopped, and
 //     examines at most 1,000 inbox rows.
 //   - The gauge is at least the time since the last complete purge, or since startup, minus 110% of
-//     Retention.Every. That is its only source if the query fails, with an in-memory store, and with a
-//     custom dialect without purge.sql.
+//     Retention.Every. That is its only source if the query fails, and with an in-memory store.
 const (
 	InboxPurgeLag  = "watermill_inbox.purge_lag"
 	OutboxPurgeLag = Outbox + "purge_lag"

@@ -28,9 +28,8 @@ const (
 
 // FilterScan is the scan position of the claims that use one topic filter.
 //
-// A query for the selected rows may read all excluded rows, in particular without the optional indexes on
-// outbox_messages (migration 5), and an outage of another forwarder's broker can leave many of those. Full claims and
-// searches therefore run less often the longer they take. Between them, a claim reads only these rows:
+// A query for the selected rows may read all excluded rows, and an outage of another forwarder's broker can leave
+// many of those. Full claims and searches therefore run less often the longer they take. Between them, a claim reads only these rows:
 //
 //   - Rows without an ordering key that are due near or after the mark.
 //   - The rows of queued ordering keys. A key is queued when a search finds it, and when this

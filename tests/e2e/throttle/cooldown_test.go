@@ -90,7 +90,7 @@ func TestCooldownStartsOnAFullPool(t *testing.T) {
 				}
 
 				s.serve(router.Config{}, func(r *router.Router) { addCharge(r, s.inbox, router.Configure(broker, cfg), provider) })
-				s.awaitRows(1, "inbox_schema_pause_ends")
+				s.awaitRows(1, "inbox_schema_pauses WHERE ends_at IS NOT NULL")
 				s.await("an ack for every message", func() bool { return broker.Acks() == len(ids) })
 
 				recovered.Store(true)

@@ -51,7 +51,7 @@ Use this command for producers that only insert outbox rows; see
 docs/formats.md#insert-an-outbox-row.
 
 A service that uses the library's router already runs a forwarder if its Config.Publisher is set.
-Any number of forwarders can share an outbox. With migration 8, each writes a heartbeat for the console.
+Any number of forwarders can share an outbox. Each writes a heartbeat, which the console and migrations read.
 
 By default, a message goes to the default exchange with its topic as the routing key, so it reaches
 the queue with the topic's name.
