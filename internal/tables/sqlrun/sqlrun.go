@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
