@@ -15,11 +15,6 @@ func (a internalAPI) CheckConnection(ctx context.Context) error {
 	return a.ExplainEngine(ctx, a.work.checkConnection(ctx))
 }
 
-// CheckSchema is CheckConnection.
-func (a internalAPI) CheckSchema(ctx context.Context, _, _ string) error {
-	return a.CheckConnection(ctx)
-}
-
 func (w *UnitOfWork) checkConnection(ctx context.Context) error {
 	if std, ok := w.beginner.(stdBeginner); ok {
 		if err := std.statements.rejectUnsafePooler(ctx); err != nil {

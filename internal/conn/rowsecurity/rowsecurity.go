@@ -23,11 +23,6 @@ type Finding struct {
 // Found reports whether row-level security restricts the role on any table.
 func (f Finding) Found() bool { return f.Cause != "" }
 
-// Fields returns the fields of [LogActive].
-func (f Finding) Fields() map[string]any {
-	return map[string]any{"check": Check, "cause": f.Cause, "remedy": f.Remedy}
-}
-
 // Read reads and closes the rows of the dialect's statement row_security. Each row stands for an affected table. Its
 // columns are the quoted role, the quoted table, and the table's plain name. versionTable holds the schema version.
 // If only is not empty, Read ignores the tables that it does not name.

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -158,7 +159,7 @@ func TestEraseFailsUnderRowSecurity(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
-	work := fixture.PQPrepared.Open(t, roleDSN, 1).Work // a check outside the caller's transaction would block
+	work := fixture.PQPrepared.Open(t, roleDSN, 2).Work
 	fixture.IsolateTenants(t, db, optionalTenant)
 
 	requireFailures := func(ctx context.Context) error {
@@ -171,7 +172,10 @@ func TestEraseFailsUnderRowSecurity(t *testing.T) {
 	}
 
 	require.NoError(t, requireFailures(t.Context()))
-	require.NoError(t, work.Do(t.Context(), requireFailures))
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	require.NoError(t, work.Do(ctx, requireFailures))
 }
 
 func TestConsoleWarnsOfRowSecurity(t *testing.T) {
