@@ -191,7 +191,7 @@ func TestA27_StartupChecksOtherObjectsOfPostgreSQL(t *testing.T) {
 		require.NoError(t, startupError(t, cfg))
 
 		// The default search_path starts with the role's schema.
-		outboxExec(t, d.DB, "CREATE SCHEMA AUTHORIZATION "+role)
+		outboxExec(t, d.DB, "CREATE SCHEMA "+role+"; GRANT USAGE ON SCHEMA "+role+" TO "+role)
 		outboxExec(t, d.DB, "ALTER TABLE inbox_schema_pauses SET SCHEMA "+role)
 		require.ErrorContains(t, startupError(t, cfg), "not in one schema: search_path finds public.inbox_schema, but "+role+".inbox_schema_pauses")
 	})
