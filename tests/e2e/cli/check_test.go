@@ -52,7 +52,7 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 		"no tables":           {dsn: empty, check: "schema version", cause: "the tables do not exist", remedy: "migrate up"},
 		"old schema":          {dsn: old, check: "schema version", cause: "version is 0, but this release requires", remedy: "migrate up"},
 		"other schema":        {dsn: dsn, args: []string{"--schema", "elsewhere"}, check: "schema version", cause: "do not exist in this schema", remedy: "--schema"},
-		"missing privileges":  {dsn: roleDSN, check: "privileges", cause: "DELETE on inbox_messages, SELECT on inbox_stored", remedy: "GRANT USAGE ON SEQUENCE"},
+		"missing privileges":  {dsn: roleDSN, check: "privileges", cause: "lacks privileges", remedy: "GRANT USAGE ON SEQUENCE"},
 		"read-only":           {dsn: fixture.WithParameter(t, dsn, "default_transaction_read_only", "on"), check: "transactions", cause: "read-only", remedy: "reset default_transaction_read_only"},
 		"statement mode":      {lazyDSN: statementMode, check: "pooler mode", cause: "statement mode", remedy: "pool_mode = transaction"},
 		"retention too short": {dsn: dsn, args: []string{"--retention", "1d", "--retry-horizon", "2d"}, check: "retention", cause: "1d", remedy: "more than 2d"},

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,9 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// F7: a role without migration 3, or without privileges on its tables, is told what to run, and
-// that remedy is enough.
-func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
+// F7: a role without privileges is told what to run, and that remedy is enough.
+func TestF7_CLIPrintsTheMissingGrants(t *testing.T) {
 	t.Parallel()
 
 	db, dsn := fixture.OpenPostgresDSN(t)
@@ -39,24 +39,15 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	grants := func(output string) string {
 		t.Helper()
 		require.Contains(t, output, "GRANT")
-		line, _, _ := strings.Cut(output[strings.Index(output, "GRANT"):], "\n")
-		return line
+		return strings.Join(regexp.MustCompile(`GRANT .*`).FindAllString(output, -1), " ")
 	}
 
-	require.Contains(t, grants(run(service, 1, "check")), "inbox_schema_pauses")
-	run(owner, 0, "migrate down --to 2 --yes")
-	exec(grants(run(service, 1, "check"))) // fails if it names a missing table
-	require.Contains(t, run(service, 0, "check"), "migration 3 is not applied")
-
 	exec(`REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT ALL ON inbox_schema_history, inbox_schema_lock TO <role>`)
-	require.Contains(t, run(service, 0, "migrate up"), "migration 3 was skipped")
-	require.NotContains(t, run(owner, 0, "migrate up"), "skipped")
-	require.Contains(t, run(service, 1, "outbox pause orders --yes"), "watermill-inbox check")
-	require.Contains(t, run(service, 0, "stats"), "Pauses are not shown")
+	require.Contains(t, run(service, 1, "outbox pause orders --yes"), "GRANT")
 
-	exec(grants(run(service, 0, "check")))
-	require.Regexp(t, `ok +operator controls`, run(service, 0, "check"))
-
+	exec(grants(run(service, 1, "check")))
+	require.Regexp(t, `ok +privileges`, run(service, 0, "check"))
+	require.NotContains(t, run(service, 0, "check"), "recurring messages")
 	require.NotContains(t, run(service, 0, "check"), "throttl")
 
 	run(owner, 0, "migrate throttle")

@@ -117,17 +117,17 @@ func TestA14_CommandLine(t *testing.T) {
 	failed(restricted.FormatDSN(), "connection")
 	exec(fmt.Sprintf("GRANT SELECT ON `%s`.* TO %s", cfg.DBName, user))
 
-	cause, remedy := failed(restricted.FormatDSN(), "privileges")
-	require.Contains(t, cause, "INSERT on inbox_messages")
-	require.NotContains(t, cause, "SELECT on")
+	_, remedy := failed(restricted.FormatDSN(), "privileges")
+	require.Contains(t, remedy, "GRANT INSERT, UPDATE, DELETE ON `"+cfg.DBName+"`.`inbox_messages`")
+	require.NotContains(t, remedy, "SELECT")
 
-	exec(fmt.Sprintf("REVOKE SELECT ON `%s`.* FROM %s", cfg.DBName, user))
-	for _, grant := range strings.Split(strings.Trim(strings.TrimPrefix(remedy, "run as a user with GRANT OPTION:"), " ;"), "; ") {
-		exec(strings.ReplaceAll(grant, "<user>", user))
+	_, script, _ := strings.Cut(remedy, "GRANT OPTION: ")
+	for _, grant := range strings.Split(strings.TrimSuffix(script, ";"), "; ") {
+		exec(grant)
 	}
 
 	url := fmt.Sprintf("mysql://%s:hunter2@%s/%s", restricted.User, cfg.Addr, cfg.DBName)
-	require.Regexp(t, `ok +operator controls`, ok(url, "check"))
+	require.Regexp(t, `ok +privileges`, ok(url, "check"))
 	require.NotContains(t, ok(url, "check"), "throttl")
 
 	ok(dsn, "migrate", "throttle")

@@ -32,6 +32,7 @@ query for "durability" or "access" returns an error.
   - "migration history": The history has lost its rows, as in a schema-only dump.
   - "recurring messages": The role cannot use the tables of recurring messages.
   - "throttling": The tables of "migrate throttle" exist, but the role cannot use them.
+  - "index": An index of "migrate throttle" is missing or incomplete.
   - "durability": A crash can lose committed transactions.
   - "sequence": A sequence is behind the numbers in its table.
   - "encoding": The database encoding cannot store all Unicode characters.

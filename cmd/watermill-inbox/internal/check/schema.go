@@ -71,6 +71,11 @@ func checkFeatures(ctx context.Context, db *database.DB) []Finding {
 	}
 
 	warnings := featureWarnings(ctx, db, throttling, schema.Needs{Throttle: true})
+	if statements := indexStatements(ctx, db); statements != "" { // the required indexes exist, so these are the throttle's
+		remedy := "run watermill-inbox migrate throttle as the table owner" + statements
+		warnings = append(warnings, warn(schema.IndexCheck, "an index of the throttle is missing or incomplete, so a throttled consumer does not start", remedy))
+	}
+
 	if len(warnings) == 0 && db.Dialect.Name != dialect.SQLite.Name {
 		return append(found, pass(throttling))
 	}
