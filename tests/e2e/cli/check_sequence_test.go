@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-func TestA14_CLICheckReportsAFailedSequenceQuery(t *testing.T) {
+func TestA14_CLICheckReportsAMissingSequenceColumn(t *testing.T) {
 	t.Parallel()
 
 	// The role owns the tables, so it lacks no privilege.
@@ -19,6 +19,6 @@ func TestA14_CLICheckReportsAFailedSequenceQuery(t *testing.T) {
 	code, stdout, stderr := buildCLI(t).on(dsn).run(t, "check")
 
 	require.Equal(t, 1, code, "%s%s", stdout, stderr)
-	require.NotContains(t, stdout, "lacks USAGE")
-	require.Contains(t, stdout, "cannot read the privileges on the sequence of outbox_messages")
+	require.NotContains(t, stdout, "lacks privileges")
+	require.Contains(t, stdout, "is missing: outbox_messages.seq")
 }

@@ -132,7 +132,7 @@ func TestA14_CommandLine(t *testing.T) {
 
 	ok(dsn, "migrate", "throttle")
 	for _, table := range []string{"inbox_stored_throttles", "inbox_stored_rates"} {
-		grant := "GRANT SELECT, INSERT, UPDATE, DELETE ON `" + table + "` TO "
+		grant := "GRANT SELECT, INSERT, UPDATE, DELETE ON `" + cfg.DBName + "`.`" + table + "` TO "
 		require.Contains(t, ok(url, "check"), grant)
 		exec(grant + user)
 	}
