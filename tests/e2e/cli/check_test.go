@@ -102,10 +102,14 @@ func TestA14_CLICheckRecommendsGrantsThatSuffice(t *testing.T) {
 	var report struct{ Findings []cliFinding }
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
 
-	_, grants, found := strings.Cut(report.Findings[len(report.Findings)-1].Remedy, ": ")
-	require.True(t, found, stdout)
+	var grants string
+	for _, f := range report.Findings {
+		_, script, _ := strings.Cut(f.Remedy, "run as the table owner: ")
+		grants += script
+	}
+	require.Contains(t, grants, " TO "+role, stdout)
 
-	_, err := db.Exec(strings.ReplaceAll(grants, "<role>", role))
+	_, err := db.Exec(grants)
 	require.NoError(t, err, grants)
 	code, stdout, stderr := tool.on(roleDSN).run(t, "check")
 	require.Zero(t, code, "%s%s", stdout, stderr)

@@ -43,7 +43,7 @@ func TestF7_CLIPrintsTheMissingGrants(t *testing.T) {
 	}
 
 	exec(`REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT ALL ON inbox_schema_history, inbox_schema_lock TO <role>`)
-	require.Contains(t, run(service, 1, "outbox pause orders --yes"), "GRANT")
+	require.Contains(t, run(service, 1, "outbox pause orders --yes"), "watermill-inbox check")
 
 	exec(grants(run(service, 1, "check")))
 	require.Regexp(t, `ok +privileges`, run(service, 0, "check"))
