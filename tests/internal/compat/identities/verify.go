@@ -136,7 +136,7 @@ func (s *service) verifyOutbox() {
 }
 
 func (s *service) verifyHeartbeat() {
-	heartbeats, err := activity.NewHeartbeatTable(s.work).ReadWithReports(s.ctx)
+	heartbeats, err := activity.NewHeartbeatTable(s.work).Read(s.ctx)
 	require.NoError(s.t, err)
 	heartbeats = slices.DeleteFunc(heartbeats, activity.Heartbeat.Standalone) // package incidents checks those
 	require.Len(s.t, heartbeats, 1)
