@@ -32,84 +32,85 @@ package dialect
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin, begin_keyless (mysql)
+//		inbox_erase.sql: check_privileges (postgres)
 //		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
 //		stored.sql: append (mysql), append_binary (postgres), append_one_binary (postgres), ledger (sqlite3)
 //	read or changed by
-//		backlog.sql: count_queues, count_queues_indexed
-//		batch.sql: begin_batch (mysql), find_batch, find_batch_first, find_hook_records (postgres)
+//		backlog.sql: count_queues
+//		batch.sql: begin_batch (mysql), find_batch_first, find_hook_records (postgres)
 //		bulk.sql: begin_records (mysql), find_records, requeue_records, unstage_records
-//		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (mysql)
+//		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview
 //		consumer.sql: find_former, has_former
-//		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: failures, list_dead, list_dead_indexed, replay, replay_failures, replay_ledger (mysql), unstage
-//		expiries.sql: errors
+//		database.sql: notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
+//		dead.sql: failures, list_dead, replay, replay_failures, replay_ledger (mysql), unstage
 //		failures.sql: dead_errors, failing_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres)
 //		find.sql: find_holder, find_message
-//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres, mysql), find, find_first, find_first_keyless (mysql), has_own_rows (postgres), has_tenant_keys, probe, purge (postgres), redirecting_trigger (postgres)
-//		inbox_cancel.sql: expired (sqlite3, mysql), purge_stripped, record, sweep
-//		inbox_erase.sql: insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
+//		inbox.sql: begin (postgres), exists, faults (postgres, mysql), find_first, find_first_keyless (mysql), has_own_rows (postgres), has_tenant_keys, redirecting_trigger (postgres)
+//		inbox_cancel.sql: record
+//		inbox_erase.sql: check_privileges (postgres, mysql), insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
 //		inbox_forget.sql: delete_inbox, page, writers (postgres)
+//		indexes.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql)
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
-//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_leased (postgres)
-//		purge.sql: delete_inbox, delete_inbox_indexed, has_age_index (postgres), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed
-//		retry.sql: behind (mysql), list_postponed, list_postponed_indexed, postpone (mysql)
+//		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_leased (postgres)
+//		purge.sql: delete_inbox, delete_stripped, lock_stored, oldest_inbox
+//		retry.sql: behind (mysql), list_postponed, postpone (mysql)
+//		schema.sql: inspect
 //		search.sql: inbox_newest
-//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_marked (postgres), find, stats, stats_indexed
+//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_due_keys (postgres, mysql), claim_marked (postgres), find, stats
 //
 // inbox_stored: accepted, retrying and dead messages.
 //
 //	inserted by
 //		dead.sql: bury
 //		edit.sql: keep_as_was
-//		inbox_erase.sql: insert_stripped
+//		inbox_erase.sql: check_privileges (postgres), insert_stripped
 //		retry.sql: behind, postpone
 //		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres)
 //	read or changed by
 //		attempts.sql: lock_leased
-//		backlog.sql: count_queues, count_queues_indexed, first_keyed, first_keyed_indexed
+//		backlog.sql: count_queues, first_keyed
 //		bulk.sql: begin_records, bury_records, find_records, forget_records, lock_records, requeue_records, unpostpone_records, unstage_records
-//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (postgres, mysql), inbox_overview, inbox_overview_indexed (mysql), inbox_previews, inbox_row
-//		console_marks.sql: available (postgres), handled_marks, inbox_marks
-//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), row_security (postgres), sequence_warnings (postgres, mysql), tables (postgres), warnings (postgres)
-//		dead.sql: bury (mysql), consumers, discard_dead, list_dead, list_dead_indexed, purge_rest (sqlite3, mysql), replay, replay_failures, replay_ledger
+//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_handled, inbox_last, inbox_open, inbox_overview, inbox_previews, inbox_row
+//		database.sql: notices (postgres), row_security (postgres), sequence_warnings (postgres, mysql), tables (postgres), warnings (postgres)
+//		dead.sql: bury (mysql), consumers, discard_dead, list_dead, replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
-//		expiries.sql: add (postgres), back_off, errors, purge, read (postgres), sweep
-//		failures.sql: dead_errors
+//		failures.sql: back_off, dead_errors, expired_leases, failing_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres), start
-//		find.sql: find_former_holder, find_former_holder_indexed, find_message, find_reused, reused_queues
-//		inbox.sql: probe, purge (postgres), purge_stored (sqlite3)
-//		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
-//		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
-//		inbox_forget.sql: delete_stored, lock_stored (postgres, mysql), page
-//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, find_unprocessed, list_copies, lock_record, relabel_record, replace_message, requeue_record, retry_leased, update_record
-//		overruns.sql: message_id, read (postgres), write (postgres)
-//		planner.sql: has_indexes (postgres, mysql)
-//		poll.sql: poll, poll_indexed (postgres, sqlite3)
-//		purge.sql: copies (postgres, sqlite3), copies_indexed (sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
-//		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, list_postponed_indexed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting (sqlite3, mysql), retried, retry_now, summarize_stored, topic_head, unpostpone
+//		find.sql: find_former_holder, find_message, find_reused, reused_queues
+//		inbox_cancel.sql: cancel, lock, reschedule, unclaim
+//		inbox_erase.sql: check_privileges (postgres, mysql), erase, insert_stripped (mysql), payload, scan_messages
+//		inbox_forget.sql: delete_stored, lock_stored, page
+//		indexes.sql: drop_indexes (mysql), missing_indexes (mysql)
+//		lifecycle.sql: count_by_topic, count_retrying, find_copies, find_record, find_unprocessed, lock_record, relabel_record, replace_message, requeue_record, retry_leased, update_record
+//		overruns.sql: message_id
+//		poll.sql: poll
+//		purge.sql: copies, delete_expired, delete_inbox, delete_related, delete_retries, delete_stripped, lock_stored, oldest_inbox, oldest_stored, strip
+//		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, merge_keys, postpone (mysql), postpone_again, postponed, retried, retry_now, summarize_stored, topic_head, unpostpone
+//		schema.sql: inspect
 //		search.sql: inbox_contents, inbox_newest
-//		state.sql: inbox_blocked, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
-//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_claim_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_keyless_one (postgres), claim_marked (postgres), claimable, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
+//		state.sql: inbox_blocked, inbox_canceled, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
+//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_claim_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_keyless_one (postgres), claim_marked (postgres), claimable, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //		throttle.sql: convert_times (sqlite3), heads (sqlite3, mysql), heads_marked (postgres), installed (postgres, mysql), lease, leases, leases_marked (postgres), newest (sqlite3, mysql), newest_marked (postgres), oldest (sqlite3, mysql), oldest_marked (postgres), tenants (sqlite3, mysql), tenants_marked (postgres)
-//		throttle_operator.sql: available (postgres)
+//		throttle_operator.sql: available (postgres), installed (postgres, mysql)
 //
 // inbox_failures: the number of failed deliveries of each message.
 //
 //	inserted by
 //		dead.sql: fail
+//		inbox_erase.sql: check_privileges (postgres)
 //	read or changed by
 //		bulk.sql: forget_records
-//		console.sql: inbox_delayed, inbox_failed, inbox_open, inbox_open_indexed (postgres, mysql)
-//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
-//		expiries.sql: errors
+//		console.sql: inbox_delayed, inbox_failed, inbox_open
+//		database.sql: notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
+//		dead.sql: fail (mysql), failure_count, failures, forget, replay_failures, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
-//		inbox.sql: probe
-//		inbox_cancel.sql: finish (mysql)
-//		inbox_erase.sql: scan_failures
+//		inbox_cancel.sql: cancel (mysql)
+//		inbox_erase.sql: check_privileges (postgres, mysql), scan_failures
+//		indexes.sql: drop_indexes (mysql), missing_indexes (mysql)
 //		lifecycle.sql: failing_for
-//		purge.sql: delete_failures (postgres, mysql), delete_related (postgres), oldest_failure
-//		retry.sql: list_postponed, list_postponed_indexed
+//		purge.sql: delete_failures, delete_related (postgres, mysql), delete_related_failures (sqlite3), oldest_failure
+//		retry.sql: list_postponed
+//		schema.sql: inspect

@@ -75,11 +75,6 @@ func (r *HeartbeatTable) Read(ctx context.Context) ([]Heartbeat, error) {
 	return sqlrun.QuerySmallTable(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanWithReport)
 }
 
-// ReadWithReports is Read.
-func (r *HeartbeatTable) ReadWithReports(ctx context.Context) ([]Heartbeat, error) {
-	return r.Read(ctx)
-}
-
 func scanWithReport(scan sqlrun.Scan) (h Heartbeat, err error) {
 	h.Report = new(Report)
 	var consumers, timeouts string

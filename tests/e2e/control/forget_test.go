@@ -3,7 +3,6 @@ package control_test
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"testing"
 	"time"
 
@@ -311,17 +310,4 @@ func TestF7_F9_ForgetFailsWithoutATable(t *testing.T) {
 			require.Equal(t, inbox.Duplicate, f.redeliver("a"))
 		}
 	})
-}
-
-// withoutFile is a dialect's SQL without one file.
-type withoutFile struct {
-	fs.FS
-	name string
-}
-
-func (w withoutFile) Open(name string) (fs.File, error) {
-	if name == w.name {
-		return nil, fs.ErrNotExist
-	}
-	return w.FS.Open(name)
 }
