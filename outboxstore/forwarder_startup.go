@@ -46,5 +46,5 @@ func (f *Forwarder) startUp(ctx context.Context) (stopHeartbeats func(), err err
 	}
 
 	// The first claim reads the schema version again, and so detects a migration that precedes the first heartbeat.
-	return activity.StartStandalone(ctx, work, f.cfg.Logger)
+	return activity.StartStandalone(ctx, work, f.cfg.Logger), nil
 }

@@ -66,16 +66,16 @@ func (r *Router) removeEndedPauses(ctx context.Context) error {
 	return nil
 }
 
-// refreshPauses refreshes the cache of pauses, with a query that also checks the schema version. A router without an
-// inbox has no such cache, and may have no forwarder either, so it reads the outbox's pauses only for that check.
+// refreshPauses refreshes the cache of pauses, with a query that also checks the schema version. A router without a
+// SQL inbox may have no forwarder either, so it reads the outbox's pauses only for that check.
 func (r *Router) refreshPauses(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), startupQueryTimeout)
 	defer cancel()
 
-	switch {
-	case r.store.pauses != nil:
+	if r.store.pauses != nil {
 		_, err = r.store.pauses.FreshSnapshot(ctx)
-	case r.cfg.Outbox != nil:
+	}
+	if r.store.sql == nil && r.hasSQLOutbox() {
 		_, err = r.cfg.Outbox.Pauses(ctx)
 	}
 	return err

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 )
 
@@ -75,16 +76,15 @@ func (r *Router) checkSetup(parent context.Context) error {
 
 // checkStores checks the tables and privileges that the configuration needs, and then runs the stores' own checks.
 func (r *Router) checkStores(ctx context.Context) error {
-	if r.cfg.Inbox == nil && r.cfg.Outbox == nil {
-		return nil
+	var schemaErr error
+	if r.usesTables() {
+		schemaErr = schema.Check(ctx, r.cfg.UnitOfWork, schema.Needs{
+			Inbox:     r.store.sql != nil,
+			Outbox:    r.hasSQLOutbox(),
+			Recurring: r.hasSQLOutbox() && len(r.cfg.Recurring) > 0,
+			Access:    schema.Serve,
+		})
 	}
-
-	schemaErr := schema.Check(ctx, r.cfg.UnitOfWork, schema.Needs{
-		Inbox:     r.cfg.Inbox != nil,
-		Outbox:    r.cfg.Outbox != nil,
-		Recurring: len(r.cfg.Recurring) > 0,
-		Access:    schema.Serve,
-	})
 	if schemaErr != nil {
 		schemaErr = fmt.Errorf("router: %w", schemaErr)
 	}
@@ -108,25 +108,32 @@ func (r *Router) checkStores(ctx context.Context) error {
 // announce starts the router's heartbeats, and fills the cache of pauses, so that a paused consumer does not begin to
 // consume. The read of the pauses checks the schema version again. It comes second, so that it detects a migration
 // that has finished before the first heartbeat could stop it.
+//
+// Only another schema version fails the startup. The readiness check reports an unavailable database, and a delivery
+// repeats a failed read of the pauses before its handler starts.
 func (r *Router) announce(ctx context.Context) (stopHeartbeats func(), err error) {
 	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
 	stopHeartbeats = func() {}
-	if r.cfg.Inbox != nil || r.cfg.Outbox != nil {
-		stopHeartbeats, err = r.newReporter().Start(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("router: %w", err)
-		}
+	if r.usesTables() {
+		stopHeartbeats = r.newReporter().Start(ctx)
 	}
 
-	if err := r.refreshPauses(ctx); err != nil {
+	err = r.refreshPauses(ctx)
+	if errors.As(err, new(schema.VersionError)) {
 		stopHeartbeats()
 		return nil, fmt.Errorf("router: %w", err)
 	}
 
 	return stopHeartbeats, nil
 }
+
+// usesTables reports whether the router has a SQL store. Stores in memory need no tables, even if their unit of work is
+// that of a SQL database.
+func (r *Router) usesTables() bool { return r.store.sql != nil || r.hasSQLOutbox() }
+
+func (r *Router) hasSQLOutbox() bool { return queueapi.SQLStore(r.cfg.Outbox) != nil }
 
 // finishStartup runs once all handlers have subscribed. It ends the collection of warnings, and fails the startup if
 // any is rejected. Concurrent calls wait for the first.

@@ -9,7 +9,7 @@ import (
 )
 
 // StartStandalone writes the heartbeats of a forwarder without a router, until stop is called. See [Reporter.Start].
-func StartStandalone(ctx context.Context, work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func(), err error) {
+func StartStandalone(ctx context.Context, work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	// A standalone forwarder has no startup to wait for, and runs no consumers.
 	reporter := Reporter{
 		Work:       work,

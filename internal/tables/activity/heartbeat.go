@@ -3,7 +3,6 @@ package activity
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -28,6 +27,8 @@ import (
 const (
 	// firstHeartbeatDelay is the time from the end of the startup to the first write that lists the process's work.
 	firstHeartbeatDelay = 5 * time.Second
+	// firstRetryDelay is the time from a failed first write to its retry.
+	firstRetryDelay = time.Second
 	// pruneEvery is the number of heartbeats from one deletion of obsolete rows to the next.
 	pruneEvery = 30
 	// purgeLagPeriod is how often a router measures the purge lag that it reports.
@@ -58,11 +59,12 @@ type Reporter struct {
 }
 
 // Start writes the first heartbeat, and then renews it in the background until stop is called. ctx applies only to the
-// first write. Start does nothing for stores in memory.
+// first write. If that fails, it is retried in the background, because a process must be able to start while its
+// database is read-only. Start does nothing for the unit of work of the stores in memory.
 //
 // stop waits only briefly for the database. It leaves a heartbeat that lists work to expire, so that a quick restart does
 // not look like an outage, and deletes any other.
-func (r Reporter) Start(ctx context.Context) (stop func(), err error) {
+func (r Reporter) Start(ctx context.Context) (stop func()) {
 	w := &heartbeatWriter{
 		reporter:  r,
 		table:     NewHeartbeatTable(r.Work),
@@ -71,17 +73,21 @@ func (r Reporter) Start(ctx context.Context) (stop func(), err error) {
 	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
 
 	if w.table.db.Empty() {
-		return func() {}, nil
+		return func() {}
 	}
 
 	const prune = false
-	if err := w.table.Write(uow.Detach(ctx), w.heartbeat, prune); err != nil {
-		return nil, fmt.Errorf("write the first heartbeat: %w", err)
-	}
+	err := w.tryWrite(uow.Detach(ctx), prune)
+	mustRetry := err != nil
 
 	background, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { w.run(background) })
+	running.Go(func() {
+		if mustRetry && timeutil.Sleep(background, firstRetryDelay) {
+			w.write(background, prune)
+		}
+		w.run(background)
+	})
 	if r.PurgeLag != nil {
 		running.Go(func() { r.measurePurgeLag(background, &w.purgeLag) })
 	}
@@ -92,7 +98,7 @@ func (r Reporter) Start(ctx context.Context) (stop func(), err error) {
 			running.Wait()
 			return w.deleteIfUnused()
 		})
-	}, nil
+	}
 }
 
 // heartbeatWriter holds what one [Reporter] remembers from one write to the next.
@@ -167,22 +173,11 @@ func (w *heartbeatWriter) describeWork() {
 // write stores the heartbeat. With prune, it also deletes obsolete heartbeats. It returns the delay before the next
 // write, and logs the first failure.
 func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Duration) {
-	// The write can still be running after callOrAbandon has returned, so it gets a copy and an atomic flag.
-	heartbeat := w.heartbeat
-	var mayHoldLock atomic.Bool
 	began := time.Now()
 
-	err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
-		return w.table.write(ctx, heartbeat, prune, func() { mayHoldLock.Store(true) })
-	})
+	err := w.tryWrite(ctx, prune)
 	if err == nil || ctx.Err() != nil {
 		return writeInterval
-	}
-
-	// The failed write may have locked the row, and if its connection is half-open, the server keeps that
-	// lock. The next write would wait for it, so it inserts a new row instead.
-	if mayHoldLock.Load() {
-		w.heartbeat.ID = rand.Text()
 	}
 
 	if !w.hasWarned {
@@ -193,6 +188,25 @@ func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Dur
 	// The next write starts one writeInterval after this one began. A write that timed out is thus retried
 	// immediately, because busy handlers may free a connection only briefly.
 	return max(0, writeInterval-time.Since(began))
+}
+
+// tryWrite is like write, but returns its error instead of logging it.
+func (w *heartbeatWriter) tryWrite(ctx context.Context, prune bool) error {
+	// The write can still be running after callOrAbandon has returned, so it gets a copy and an atomic flag.
+	heartbeat := w.heartbeat
+	var mayHoldLock atomic.Bool
+
+	err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
+		return w.table.write(ctx, heartbeat, prune, func() { mayHoldLock.Store(true) })
+	})
+
+	// A failed write may have locked the row, and if its connection is half-open, the server keeps that
+	// lock. The next write would wait for it, so it inserts a new row instead.
+	if err != nil && ctx.Err() == nil && mayHoldLock.Load() {
+		w.heartbeat.ID = rand.Text()
+	}
+
+	return err
 }
 
 // deleteIfUnused deletes the heartbeat if it has never listed any work. It would tell an operator nothing, and only

@@ -16,11 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func start(t *testing.T, r Reporter) (stop func()) {
-	stop, err := r.Start(t.Context())
-	require.NoError(t, err)
-	return stop
-}
+func start(t *testing.T, r Reporter) (stop func()) { return r.Start(t.Context()) }
 
 func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -122,14 +118,12 @@ func TestE11_FirstHeartbeatListsNoWork(t *testing.T) {
 			return reports
 		}
 
-		stop, err := StartStandalone(t.Context(), f.work, watermill.NopLogger{})
-		require.NoError(t, err)
+		stop := StartStandalone(t.Context(), f.work, watermill.NopLogger{})
 		require.Equal(t, []Report{{Standalone: true, Timeouts: []string{}}}, reports())
 		stop()
 		require.Empty(t, reports(), "a short run does not delay a migration")
 
-		stop, err = StartStandalone(t.Context(), f.work, watermill.NopLogger{})
-		require.NoError(t, err)
+		stop = StartStandalone(t.Context(), f.work, watermill.NopLogger{})
 		wait(firstHeartbeatDelay)
 		stop()
 		require.Equal(t, []Report{{Forwards: true, Standalone: true, Timeouts: []string{}}}, reports())
@@ -150,5 +144,19 @@ func TestE11_HeartbeatIsRenewedDuringASlowStartup(t *testing.T) {
 		wait(3 * writeInterval)
 
 		require.EqualValues(t, 3, f.begun.Load())
+	})
+}
+
+func TestE11_FailedFirstHeartbeatIsRetriedSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFaulty(t)
+		defer StartStandalone(t.Context(), f.work, watermill.NopLogger{})()
+
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
+		wait(firstRetryDelay)
+
+		heartbeats, err := NewHeartbeatTable(f.work).Read(t.Context())
+		require.NoError(t, err)
+		require.Len(t, heartbeats, 1)
 	})
 }

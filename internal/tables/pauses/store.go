@@ -119,6 +119,9 @@ func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 		}
 	}
 
+	if len(inEffect) == 0 {
+		return nil, nil
+	}
 	return inEffect, nil
 }
 
@@ -135,8 +138,12 @@ func (t *Table) read(ctx context.Context) (list []inbox.Pause, now time.Time, er
 	if err != nil {
 		return nil, now, schema.BlameVersion(ctx, t.db.Work(), err)
 	}
-	if err := schema.RequireVersion(t.db.Work(), version); err != nil {
-		return nil, now, err
+
+	// Only a startup requires the version's row. A test suite may empty every table under its running processes.
+	if version != nil {
+		if err := schema.RequireVersion(*version); err != nil {
+			return nil, now, err
+		}
 	}
 
 	// Without any pause, the statement returns one row that has only the version and the time.

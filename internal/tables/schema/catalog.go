@@ -80,8 +80,8 @@ var mysqlPrivilegeTests = map[string]string{
 }
 
 // testMySQLPrivileges tries each needed privilege that c does not show, in the transaction of ctx. It adds a fact of
-// the kind "privilege" or "denied" for each, unless the table or column is missing. It does not query the grants,
-// because MySQL and MariaDB report the privileges of roles differently.
+// the kind "privilege" or "denied" for each, unless the table or column is missing or the server is read-only. It does
+// not query the grants, because MySQL and MariaDB report the privileges of roles differently.
 func (c catalog) testMySQLPrivileges(ctx context.Context, work *uow.UnitOfWork, tables []table) error {
 	conn, err := backend.Of(work).StoreConn(ctx)
 	if err != nil {
@@ -97,6 +97,8 @@ func (c catalog) testMySQLPrivileges(ctx context.Context, work *uow.UnitOfWork, 
 				c.add(t.name, "privilege", privilege)
 			case dberror.IsPermissionDenied(err):
 				c.add(t.name, "denied", privilege)
+			case dberror.ReadOnlyServer(err):
+				// The privilege cannot be tested now. A process must still start, as it may during a failover.
 			case work.Class(err) != dialect.Missing:
 				return err
 			}

@@ -30,14 +30,10 @@ func (e VersionError) remedy() string {
 	return "stop every process that uses the tables, and " + migrateRemedy
 }
 
-// RequireVersion returns an error unless version is the one that this release requires. version is nil if the version
-// table shows no row. That error is no [VersionError], because the tables may be right.
-func RequireVersion(work *uow.UnitOfWork, version *int) error {
-	if version == nil {
-		return fmt.Errorf("the tables have no version, because %s is empty or hidden; run `watermill-inbox check`", work.Dialect().Names().Version)
-	}
-	if *version != dialect.SchemaVersion {
-		return VersionError{Found: *version}
+// RequireVersion returns a [VersionError] unless version is the one that this release requires.
+func RequireVersion(version int) error {
+	if version != dialect.SchemaVersion {
+		return VersionError{Found: version}
 	}
 	return nil
 }
@@ -73,7 +69,7 @@ func BlameVersion(ctx context.Context, work *uow.UnitOfWork, err error) error {
 func CheckVersion(ctx context.Context, work *uow.UnitOfWork) error {
 	version, err := ReadVersion(ctx, work)
 	if err == nil && version != nil {
-		return RequireVersion(work, version)
+		return RequireVersion(*version)
 	}
 
 	// The full check finds the cause.

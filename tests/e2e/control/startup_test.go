@@ -322,3 +322,51 @@ func TestF7_UnreadablePausesDelayMessagesButStopNoProcess(t *testing.T) {
 		awaitPublished(t, publisher, 1)
 	})
 }
+
+func TestF7_EmptiedVersionTableFailsOnlyTheStartup(t *testing.T) {
+	onNewDatabases(t, allEngines, func(t *testing.T, d *harness.Database) {
+		s := storesOf(d)
+		outboxExec(t, d.DB, "DELETE FROM inbox_schema")
+
+		list, err := s.inbox.Pauses(t.Context())
+		require.NoError(t, err)
+		require.Nil(t, list)
+
+		pauseFor(t, s.inbox, time.Hour, "")
+		require.NotZero(t, onlyPause(t, s.inbox).Until)
+
+		require.ErrorContains(t, startupError(t, controlsConfig(s.work)), "the tables have no version")
+	})
+}
+
+func TestA27_RouterStartsOnAReadOnlyDatabase(t *testing.T) {
+	onNewDatabases(t, allEngines, func(t *testing.T, d *harness.Database) {
+		readOnly := databases.Open(t, d.Engine, d.DSN)
+		readOnly.SetMaxOpenConns(1)
+		outboxExec(t, readOnly.DB, map[string]string{
+			"sqlite":   "PRAGMA query_only = ON",
+			"postgres": "SET default_transaction_read_only = on",
+			"mariadb":  "SET SESSION TRANSACTION READ ONLY",
+		}[d.Engine])
+		s := storesOf(readOnly)
+
+		require.NoError(t, startupError(t, router.Config{Inbox: s.inbox, Outbox: s.outbox}))
+	})
+}
+
+func TestA27_StoreInMemoryNeedsNoTables(t *testing.T) {
+	onNewDatabases(t, []string{"sqlite"}, func(t *testing.T, d *harness.Database) {
+		s := storesOf(d)
+		outboxExec(t, d.DB, "DROP TABLE inbox_messages")
+		require.NoError(t, startupError(t, router.Config{Inbox: inboxstore.NewMemory(s.work), Outbox: s.outbox}))
+
+		outboxExec(t, d.DB, "DROP TABLE inbox_schema")
+		outbox := outboxstore.NewMemory(s.work)
+		require.NoError(t, startupError(t, router.Config{Inbox: inboxstore.NewMemory(s.work), Outbox: outbox}))
+
+		publisher := &fake.Publisher{}
+		topicAppend(t, stores{work: s.work, outbox: outbox}, "invoices", "", "a")
+		topicRun(t, topicForwarder(t, outbox, publisher, outboxstore.ForwarderConfig{}).Run)
+		awaitPublished(t, publisher, 1)
+	})
+}
