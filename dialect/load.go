@@ -15,16 +15,10 @@ import (
 // Load is like [Dialect.Queries], but fails unless the dialect is complete: it must have all statements of one of the
 // built-in dialects. The error names the missing ones.
 func (d Dialect) Load(file string) (Queries, error) {
-	queries, err := d.Queries(file)
-	if err != nil {
-		return nil, err
-	}
-
 	if err := d.checkComplete(); err != nil {
 		return nil, err
 	}
-
-	return queries, nil
+	return d.Queries(file)
 }
 
 // Unknown returns the dialect's statements that no built-in dialect has, each as "file: name". Such names are usually
@@ -52,6 +46,10 @@ func (d Dialect) checkComplete() error {
 	statements, err := d.statementNames()
 	if err != nil {
 		return err
+	}
+
+	if len(statements) == 0 {
+		return fmt.Errorf("dialect %s has no statements", d.Name)
 	}
 
 	var nearest string

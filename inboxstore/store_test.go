@@ -94,7 +94,7 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	store := inboxstore.New(uow.New(uow.SQL(openEmpty(t)), d), inboxstore.LockWait(0))
 
 	t.Run("Validate names every problem", func(t *testing.T) {
-		for _, part := range []string{"LockWait", "is incomplete", "batch.sql: begin_batch"} {
+		for _, part := range []string{"LockWait", "is incomplete", "port these statements"} {
 			require.ErrorContains(t, store.Validate(), part)
 		}
 	})

@@ -38,7 +38,7 @@ func TestSettingsComeFromFlagsVariablesAndAFile(t *testing.T) {
 	}
 }
 
-// A database error suggests running the check command.
+// A database error names the command that fixes or diagnoses it.
 func TestFailuresLeadToCheck(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "empty.db")}
 	require.NoError(t, os.WriteFile(e["WATERMILL_INBOX_DSN"], nil, 0o600))
@@ -46,7 +46,7 @@ func TestFailuresLeadToCheck(t *testing.T) {
 	for _, args := range [][]string{{"stats"}, {"inbox", "list"}, {"outbox", "show", "1"}, {"forward", "--amqp-url", "amqp://127.0.0.1:1/"}} {
 		r := e.run(t, args...)
 		require.Equal(t, exitFailed, r.code)
-		require.Contains(t, r.stderr, "run: watermill-inbox check", "%v", args)
+		require.Contains(t, r.stderr, "watermill-inbox migrate up", "%v", args)
 	}
 
 	e["WATERMILL_INBOX_DSN"] = "postgres://127.0.0.1:1/x"

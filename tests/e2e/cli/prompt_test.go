@@ -9,7 +9,9 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
@@ -29,8 +31,9 @@ func promptLocation(t *testing.T, tool cli, flags ...string) string {
 func TestPromptNamesThePostgresDatabaseAndSchema(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
-	_, err := db.Exec("CREATE SCHEMA tenant")
+	_, err := db.Exec("CREATE SCHEMA tenant; CREATE SCHEMA empty")
 	require.NoError(t, err)
+	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.Postgres.WithNames(dialect.Names{Schema: "tenant"})))
 
 	u, err := url.Parse(dsn)
 	require.NoError(t, err)
@@ -46,13 +49,13 @@ func TestPromptNamesThePostgresDatabaseAndSchema(t *testing.T) {
 		tool   cli
 		schema string
 	}{
-		"URL":                          {tool.on(dsn), "public"},
-		"URL for pgx":                  {tool.on(dsn + "&pool_max_conns=2"), "public"},
-		"keywords":                     {tool.on(keywords + " dbname=" + database), "public"},
-		"database from PGDATABASE":     {tool.on(keywords, "PGDATABASE="+database), "public"},
-		"configured schema":            {tool.on(dsn, "WATERMILL_INBOX_SCHEMA=tenant"), "tenant"},
-		"tables later in search_path":  {tool.on(dsn + "&search_path=tenant,public"), "public"},
-		"no tables within search_path": {tool.on(dsn + "&search_path=tenant"), "tenant"},
+		"URL":                         {tool.on(dsn), "public"},
+		"URL for pgx":                 {tool.on(dsn + "&pool_max_conns=2"), "public"},
+		"keywords":                    {tool.on(keywords + " dbname=" + database), "public"},
+		"database from PGDATABASE":    {tool.on(keywords, "PGDATABASE="+database), "public"},
+		"configured schema":           {tool.on(dsn, "WATERMILL_INBOX_SCHEMA=tenant"), "tenant"},
+		"tables later in search_path": {tool.on(dsn + "&search_path=empty,public"), "public"},
+		"tables first in search_path": {tool.on(dsn + "&search_path=tenant"), "tenant"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, inSchema(test.schema), promptLocation(t, test.tool))
@@ -68,10 +71,17 @@ func TestPromptNamesTheMySQLDatabase(t *testing.T) {
 	asURL := url.URL{Scheme: "mysql", User: url.UserPassword(cfg.User, cfg.Passwd), Host: cfg.Addr, Path: cfg.DBName}
 	tool := buildCLI(t)
 
+	staging, err := mysql.ParseDSN(servicetest.MySQLDSN(t))
+	require.NoError(t, err)
+	for _, database := range []string{cfg.DBName, staging.DBName} {
+		code, _, stderr := tool.on(dsn).run(t, "migrate", "up", "--schema", database)
+		require.Zero(t, code, stderr)
+	}
+
 	for _, dsn := range []string{dsn, asURL.String()} {
 		require.Equal(t, fmt.Sprintf("MySQL database %q at %s.", cfg.DBName, cfg.Addr), promptLocation(t, tool.on(dsn)))
 	}
 
-	want := fmt.Sprintf(`MySQL database "staging" at %s, reached through a connection to %q.`, cfg.Addr, cfg.DBName)
-	require.Equal(t, want, promptLocation(t, tool.on(dsn), "--schema", "staging"))
+	want := fmt.Sprintf(`MySQL database %q at %s, reached through a connection to %q.`, staging.DBName, cfg.Addr, cfg.DBName)
+	require.Equal(t, want, promptLocation(t, tool.on(dsn), "--schema", staging.DBName))
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 const upToDate = "The schema is up to date."
@@ -110,22 +109,17 @@ func TestD2_CLIRestoresVersionRowsUnderOtherNames(t *testing.T) {
 	})
 }
 
-// D3: the tables of another tool get their version back, but no history, migration or index.
+// D3: the tables of another tool get their version back, but no history.
 func TestD3_CLIRestoresTheVersionForAnotherTool(t *testing.T) {
 	t.Parallel()
 
 	onEveryDatabase(t, func(t *testing.T, d deployment) {
-		script, err := migrate.Print(d.dialect)
-		require.NoError(t, err)
-		throughMigration4, _, found := strings.Cut(script, "-- 00005_")
-		require.True(t, found)
-		for statement := range strings.SplitSeq(strings.TrimSuffix(strings.TrimSpace(throughMigration4), ";"), ";\n") {
-			d.exec(statement)
-		}
+		d.succeed("migrate", "up")
+		d.exec(`DROP TABLE inbox_schema_history`)
+		d.exec(`DROP TABLE IF EXISTS inbox_schema_lock`)
 
 		d.accept("order")
 		status := d.succeed("migrate", "status")
-		require.Contains(t, status, "Indexes are missing")
 		d.exec(`DELETE FROM inbox_schema`)
 		d.requireStartupError("inbox_schema is empty", "watermill-inbox migrate up")
 

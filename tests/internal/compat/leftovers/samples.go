@@ -1,7 +1,7 @@
 // Package leftovers stores the rows of the first release with schema 10 and row format 7, and verifies them
 // with a later release. The meaning of each depends on a row in another table or queue: pauses with an end,
 // intakes that retain their inbox row, stale marks, one ID in both queues, and committed dead hooks.
-// Schema version 2 cannot hold a stale mark or a stale end of a pause, so only the dumps of b51448da have those.
+// Schema version 2 cannot hold a stale mark or a stale end of a pause, so only the dumps of version 1 have those.
 //
 // The dumps in tests/compat/testdata contain these samples: regenerate the dumps after changing a sample.
 package leftovers
