@@ -29,7 +29,6 @@ type sqlOperator struct {
 	// These name statements that not every database needs, and are otherwise [sqlrun.NoStatement].
 	swapLockTimeout string // sets the transaction's lock timeout, and returns the previous one
 	listWriters     string // lists the open transactions that have written inbox rows
-	checkPrivileges string // fails unless the role has the privileges that Erase needs
 }
 
 func newSQLOperator(
@@ -55,6 +54,5 @@ func newSQLOperator(
 		throttles:       sqlrun.New(work, "throttle_operator.sql"),
 		swapLockTimeout: db.FirstAvailable("lock_wait"),
 		listWriters:     db.FirstAvailable("writers"),
-		checkPrivileges: db.FirstAvailable("check_privileges"),
 	}
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -78,7 +80,7 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	return result, err
 }
 
-// erase is like Erase, but also erases the copies of sources; see [erasure.EraseInboxFunc]. Its second result
+// erase is like Erase, but also erases the copies of sources; see [erasure.Inbox]. Its second result
 // lists the unverified messages.
 func (s *Store) erase(
 	ctx context.Context,
@@ -101,6 +103,17 @@ func (s *Store) erase(
 	return result, r.unverified, err
 }
 
+// checkErase fails if the role cannot perform all of e. It changes nothing.
+func (s *Store) checkErase(ctx context.Context, e inbox.Erasure) error {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+		return err
+	}
+
+	r := &eraser{operator: s.operator, erasure: e}
+	_, err := r.result(r.checkAccess(sqlrun.DetachIfPossible(ctx, s.work)))
+	return err
+}
+
 // eraser is the state of one call of Store.Erase.
 type eraser struct {
 	eraseProgress
@@ -109,6 +122,7 @@ type eraser struct {
 	caller       eraseCaller
 	visited      map[messageRef]bool // the messages already visited, because several scans can find the same one
 	stayedLocked []lockedMessage     // the messages that stayed locked, for a second attempt in eraseAll
+	hasThrottles bool                // the erasure includes the tables of package router/throttle; checkAccess sets it
 
 	// unattributed holds the unfinished or dead messages whose tenant is unknown. They are not erased, although
 	// they may be the tenant's.
@@ -169,12 +183,6 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return r.eraseByID(ctx)
 	}
 
-	// The rate limits are deleted last, but a missing privilege must fail the erasure before it changes anything.
-	hasThrottles, err := r.checkThrottles(ctx)
-	if err != nil {
-		return err
-	}
-
 	// No index starts with the tenant, so three tables are scanned: the stored messages, the failure counts and the
 	// history of attempts. A message that only its broker retries appears only in the last two.
 	for _, statement := range []string{"scan_messages", "scan_failures", "scan_attempts"} {
@@ -193,7 +201,7 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return err
 	}
 
-	if !hasThrottles {
+	if !r.hasThrottles {
 		return nil
 	}
 	return r.eraseThrottles(ctx)
@@ -212,13 +220,20 @@ func (r *eraser) checkAccess(ctx context.Context) error {
 		return err
 	}
 
-	if r.erasure.DryRun || r.operator.checkPrivileges == sqlrun.NoStatement {
+	if r.erasure.DryRun {
 		return nil
 	}
-	return db.Do(ctx, func(ctx context.Context) error {
-		_, err := db.Exec(ctx, r.operator.checkPrivileges)
+	if err := schema.CheckErasure(ctx, db.Work(), storage.Inbox); err != nil {
 		return err
-	})
+	}
+
+	if r.erasure.MessageID != "" {
+		return nil
+	}
+
+	var err error
+	r.hasThrottles, err = r.checkThrottles(ctx)
+	return err
 }
 
 // countAttempts returns the number of recorded attempts of a message ID, by consumer and tenant.

@@ -11,12 +11,8 @@ import (
 )
 
 // checkThrottles reports whether the database has the optional tables of package router/throttle. It fails if they
-// exist and the role cannot erase a tenant from them. A dry run does not use them, and gets false.
+// exist and the role cannot erase a tenant from them.
 func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
-	if r.erasure.DryRun {
-		return false, nil
-	}
-
 	// MySQL's catalog omits a table on which the role has no privilege. The throttle's indexes on inbox_stored then show
 	// that its migration has run.
 	var inCatalog, hasIndexes bool

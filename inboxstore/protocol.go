@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 )
 
 // sqlProtocol is the [storeapi.Inbox] of a Store. It is a separate type, so that its methods are not part of the
@@ -30,15 +31,17 @@ func (s sqlProtocol) Intakes() delivery.IntakeStore {
 
 // SQL implements [storeapi.Inbox].
 func (s sqlProtocol) SQL() storeapi.SQLInbox {
+	erase := &erasure.Inbox{Check: s.checkErase, Erase: s.erase}
+
 	// An invalid store has no components. It has Erase, so that an erasure reports the store instead of skipping it.
 	if s.Validate() != nil {
-		return storeapi.SQLInbox{Erase: s.erase}
+		return storeapi.SQLInbox{Erase: erase}
 	}
 
 	return storeapi.SQLInbox{
 		MoveCopy: s.retries.moveCopy,
 		PurgeLag: s.retention.lag,
-		Erase:    s.erase,
+		Erase:    erase,
 		Pauses:   s.operator.pauses,
 	}
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -44,14 +46,24 @@ type Erasure = inbox.Erasure
 // Messages that are committed during the call may be missed. After an error, the result counts the
 // data that was erased so far, and it is safe to call Erase again.
 //
-// A dry run needs only SELECT privileges.
-//
-// Erase fails if PostgreSQL's row-level security can hide outbox rows or attempts from the role.
+// Erase fails before it changes anything if the role lacks a privilege that it can need, or if PostgreSQL's
+// row-level security can hide outbox rows or attempts from the role. A dry run needs only SELECT privileges.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
 	}
 	return s.operator.erase(ctx, e)
+}
+
+// checkErase fails if the role cannot perform all of e. It changes nothing. [New] exposes it to package erasure.
+func (s *Store) checkErase(ctx context.Context, e inbox.Erasure) error {
+	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
+		return err
+	}
+
+	x := &eraser{operator: &s.operator, Erasure: e}
+	err := x.checkAccess(sqlrun.DetachIfPossible(ctx, s.UnitOfWork()))
+	return wrap("erase", err)
 }
 
 // erase runs an [eraser], and wakes the forwarders if it has canceled messages.
@@ -158,7 +170,7 @@ func (x *eraser) run(ctx context.Context) error {
 	return x.eraseAttempts(ctx)
 }
 
-// checkAccess fails if this role cannot see all rows, or cannot delete attempts. The erasure would otherwise stop after
+// checkAccess fails if this role cannot see or change all of the data. The erasure would otherwise stop after
 // it has erased only a part of the data.
 func (x *eraser) checkAccess(ctx context.Context) error {
 	db := x.operator.eraseSQL
@@ -170,12 +182,7 @@ func (x *eraser) checkAccess(ctx context.Context) error {
 		return nil
 	}
 
-	// The range is empty, so the statement only checks the privileges.
-	const noTopic, first, last, anyTenant = "", "1", "0", ""
-	return db.Do(ctx, func(ctx context.Context) error {
-		_, err := db.Exec(ctx, "erase_attempts", noTopic, first, last, anyTenant)
-		return err
-	}, uow.At(sql.LevelReadCommitted))
+	return schema.CheckErasure(ctx, db.Work(), storage.Outbox)
 }
 
 // eraseByID erases the selected rows that have the given message ID. A concurrent requeue gives a row a new

@@ -33,10 +33,6 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 // readSources adds a source to sources for each message ID that the erasure selects. It leaves the entries that sources
 // already has unchanged, and does not read their rows again.
 func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
-	if err := x.checkAccess(ctx); err != nil {
-		return err
-	}
-
 	rows, err := x.candidates(ctx)
 	if err != nil {
 		return err

@@ -111,15 +111,3 @@ STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = g.consum
 -- Arguments: $1 sequence number.
 -- name: payload
 SELECT payload FROM inbox_stored WHERE seq = $1;
-
--- Changes nothing, but fails unless the role has the privileges that an erasure can need.
--- name: check_privileges
-INSERT IGNORE INTO inbox_messages (consumer) SELECT '' FROM DUAL WHERE FALSE;
-UPDATE inbox_messages SET state = state WHERE FALSE;
-INSERT IGNORE INTO inbox_stored (consumer) SELECT '' FROM DUAL WHERE FALSE;
-UPDATE inbox_stored SET state = state WHERE FALSE;
-DELETE FROM inbox_stored WHERE FALSE;
-INSERT IGNORE INTO inbox_failures (consumer) SELECT '' FROM DUAL WHERE FALSE;
-UPDATE inbox_failures SET attempts = attempts WHERE FALSE;
-DELETE FROM inbox_failures WHERE FALSE;
-DELETE FROM inbox_schema_attempts WHERE FALSE AND box = 'inbox';

@@ -94,15 +94,3 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 -- Arguments: $1 sequence number.
 -- name: payload
 SELECT payload FROM inbox_stored WHERE seq = $1::bigint;
-
--- Changes nothing, but fails unless the role has the privileges that an erasure can need.
--- name: check_privileges
-WITH insert_inbox AS (INSERT INTO inbox_messages (consumer) SELECT '' WHERE false),
-     update_inbox AS (UPDATE inbox_messages SET state = state WHERE false),
-     insert_stored AS (INSERT INTO inbox_stored (consumer) SELECT '' WHERE false),
-     update_stored AS (UPDATE inbox_stored SET state = state WHERE false),
-     delete_stored AS (DELETE FROM inbox_stored WHERE false),
-     insert_failure AS (INSERT INTO inbox_failures (consumer) SELECT '' WHERE false),
-     update_failure AS (UPDATE inbox_failures SET attempts = attempts WHERE false),
-     delete_failure AS (DELETE FROM inbox_failures WHERE false)
-DELETE FROM inbox_schema_attempts WHERE false AND box = 'inbox';

@@ -20,12 +20,19 @@ type Store interface {
 	UnitOfWork() *uow.UnitOfWork
 }
 
-// EraseInboxFunc is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified
-// messages: those that have the ID of a source, but were kept because nothing proves that they are copies.
-type EraseInboxFunc func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
+// Inbox holds the operations of the inbox store that [Run] needs.
+type Inbox struct {
+	// Check fails if the role cannot perform all of e. It changes nothing.
+	Check func(ctx context.Context, e inbox.Erasure) error
+	// Erase is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified
+	// messages: those that have the ID of a source, but were kept because nothing proves that they are copies.
+	Erase func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
+}
 
 // Outbox holds the operations of the outbox store that [Run] needs.
 type Outbox struct {
+	// Check fails if the role cannot perform all of e. It changes nothing.
+	Check func(ctx context.Context, e inbox.Erasure) error
 	// Erase is like the outbox's Erase, but does not log.
 	Erase func(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
 	// ReadSources adds the outbox messages that e selects to sources, including those that are already
@@ -69,8 +76,20 @@ func (r Result) Err() error {
 
 // Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
 // tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
-func Run(ctx context.Context, in EraseInboxFunc, out *Outbox, e inbox.Erasure) Result {
+func Run(ctx context.Context, in *Inbox, out *Outbox, e inbox.Erasure) Result {
 	r := Result{NotReached: placesNotReached(in != nil, out != nil, e)}
+
+	// Each store checks its access before it changes anything, but neither may begin if the other would fail.
+	if in != nil && out != nil {
+		if err := in.Check(ctx, e); err != nil {
+			r.Inbox = &StoreResult{Err: err}
+			return r
+		}
+		if err := out.Check(ctx, e); err != nil {
+			r.Outbox = &StoreResult{Err: err}
+			return r
+		}
+	}
 
 	// Inbox copies of the tenant's outbox messages may have no tenant, so they are recognized by those
 	// messages, their sources.
@@ -128,8 +147,8 @@ func Run(ctx context.Context, in EraseInboxFunc, out *Outbox, e inbox.Erasure) R
 // eraseInbox runs one pass over the inbox, and records the result in r. It adds the counts of erased data to those of
 // an earlier pass, also after an error. It replaces that pass's error, and its results about the messages that were
 // left in place (Unattributed and Unverified), because each pass finds all of those again.
-func (r *Result) eraseInbox(ctx context.Context, in EraseInboxFunc, e inbox.Erasure, sources Sources) {
-	counts, unverified, err := in(ctx, e, sources)
+func (r *Result) eraseInbox(ctx context.Context, in *Inbox, e inbox.Erasure, sources Sources) {
+	counts, unverified, err := in.Erase(ctx, e, sources)
 
 	r.Inbox.Err = err
 	r.Inbox.Messages += counts.Messages

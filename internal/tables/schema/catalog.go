@@ -46,24 +46,30 @@ func readCatalog(ctx context.Context, db *sqlrun.Runner, tables []table) (c cata
 		opts = append(opts, uow.ReadOnly())
 	}
 
-	err = db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
-		c = catalog{} // an earlier attempt may have added facts
-		err := db.Each(ctx, "inspect", nil, func(scan sqlrun.Scan) error {
-			var table, kind, value string
-			err := scan(&table, &kind, &value)
-			c.add(table, kind, value)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-
-		if !isMySQL(db.Work().Dialect()) {
-			return nil
-		}
-		return c.testMySQLPrivileges(ctx, db.Work(), tables)
+	err = db.InNewTxAllowingScans(ctx, func(ctx context.Context) (err error) {
+		c, err = inspect(ctx, db, tables)
+		return err
 	}, opts...)
 	return c, err
+}
+
+// inspect reads the facts about tables, in the transaction of ctx.
+func inspect(ctx context.Context, db *sqlrun.Runner, tables []table) (catalog, error) {
+	c := catalog{}
+	err := db.Each(ctx, "inspect", nil, func(scan sqlrun.Scan) error {
+		var table, kind, value string
+		err := scan(&table, &kind, &value)
+		c.add(table, kind, value)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	if !isMySQL(db.Work().Dialect()) {
+		return c, nil
+	}
+	return c, c.testMySQLPrivileges(ctx, db.Work(), tables)
 }
 
 // withoutSafeUpdates is a prefix that only MariaDB executes. A server with sql_safe_updates rejects an UPDATE or

@@ -1,16 +1,20 @@
 package control_test
 
 import (
+	"context"
 	"crypto/rand"
 	"net/url"
 	"strings"
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
@@ -121,6 +125,99 @@ func TestF5_EraseChangesNothingIfATableIsDenied(t *testing.T) {
 			require.Zero(t, f.count("inbox_stored_rates WHERE tenant_id = 'acme'"))
 		})
 	}
+}
+
+func TestF5_EraseOfBothStoresIsCompleteOrChangesNothing(t *testing.T) {
+	onNewDatabases(t, enginesWithRoles, func(t *testing.T, d *harness.Database) {
+		owner := throttledFixture(t, storesOf(d))
+		schema := map[string]string{"postgres": "current_schema()", "mariadb": "database()"}[d.Engine]
+		var all []string
+		rows, err := d.Query("SELECT table_name FROM information_schema.tables WHERE table_schema = " + schema)
+		require.NoError(t, err)
+		for rows.Next() {
+			var table string
+			require.NoError(t, rows.Scan(&table))
+			all = append(all, table)
+		}
+		require.NoError(t, rows.Err())
+
+		role := newErasingRole(owner, d, all...)
+		limited := storesOf(databases.Open(t, d.Engine, role.dsn))
+		dump := func() (lines []string) {
+			for _, table := range all {
+				lines = append(lines, owner.dumpTable(table)...)
+			}
+			return lines
+		}
+
+		// Each erasure gets a new tenant, whose one message ID has another state for each consumer.
+		fill := func() (f inboxFixture, id string) {
+			f = owner
+			id = rand.Text()
+			f.tenant = "tenant-" + id
+			f.secret = "secret-" + id
+
+			f.accept(id, "", 0)
+			f.consumer = "retrying"
+			f.postpone(id, "")
+			f.consumer = "processed"
+			f.redeliver(id)
+
+			require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+				e := outboxstore.Envelope{Topic: "invoices", Tenant: f.tenant, Message: message.NewMessage(id, []byte(f.secret))}
+				_, err := outboxstore.New(f.work).Append(ctx, e)
+				return err
+			}))
+			return f, id
+		}
+
+		requireAllOrNothing := func(denied string) {
+			for _, byID := range []bool{false, true} {
+				f, id := fill()
+				e := inbox.Erasure{Tenant: f.tenant}
+				if byID {
+					e = inbox.Erasure{MessageID: id}
+				}
+				before := dump()
+
+				result := storeapi.Erase(t.Context(), inboxstore.New(limited.work), outboxstore.New(limited.work), e)
+				if result.Err() != nil {
+					require.ElementsMatch(t, before, dump(), "without %s: %v", denied, result.Err())
+					require.NoError(t, storeapi.Erase(t.Context(), inboxstore.New(f.work), outboxstore.New(f.work), e).Err())
+				}
+
+				require.Empty(t, f.dump(f.secret), denied)
+				require.Equal(t, 1, f.count("outbox_messages WHERE erased_at IS NOT NULL AND message_id = '"+id+"'"), denied)
+				require.Equal(t, 3, f.count("inbox_stored WHERE erased_at IS NOT NULL AND message_id = '"+id+"'"), denied)
+
+				for _, table := range []string{"inbox_messages", "inbox_stored", "outbox_messages"} {
+					f.exec("DELETE FROM " + table)
+				}
+			}
+		}
+
+		var grants []string
+		for _, table := range all {
+			for privilege := range strings.SplitSeq(dataPrivileges, ", ") {
+				grants = append(grants, privilege+" ON "+table)
+			}
+		}
+		if d.Engine == "postgres" {
+			owner.exec("REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC")
+			role.grant("EXECUTE", "ALL FUNCTIONS IN SCHEMA public")
+			grants = append(grants,
+				"USAGE ON ALL SEQUENCES IN SCHEMA public",
+				"EXECUTE ON FUNCTION inbox_stored_valid",
+				"EXECUTE ON FUNCTION outbox_messages_valid",
+			)
+		}
+
+		for _, grant := range grants {
+			owner.exec("REVOKE " + grant + " FROM " + role.name)
+			requireAllOrNothing(grant)
+			owner.exec("GRANT " + grant + " TO " + role.name)
+		}
+	})
 }
 
 func TestF5_EraseFailsUnderRowSecurity(t *testing.T) {
