@@ -395,13 +395,14 @@ JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64
 -- name: purge_numbers
 {purge_numbers};
 
--- Returns up to $1 rows that have an outage error.
+-- Returns up to $1 rows that have an outage error, newest first. MySQL has no partial indexes, so
+-- outbox_messages_outage is sorted by the time of the first error.
 --
 -- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
 -- time.
 -- name: outage_errors
 SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
-FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS NOT NULL ORDER BY outage_since LIMIT $1;
+FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS NOT NULL ORDER BY outage_since DESC, seq DESC LIMIT $1;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.

@@ -664,15 +664,14 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING o.seq;
 
--- Returns up to $1 rows that have an outage error. With ORDER BY, the planner might read the whole
--- primary key instead of the index outbox_messages_outage.
+-- Returns up to $1 rows that have an outage error, newest first.
 --
 -- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
 -- time.
 -- name: outage_errors
 SELECT seq, topic, message_id, outage_error, (extract(epoch FROM outage_since) * 1000000)::bigint,
        (extract(epoch FROM outage_seen_at) * 1000000)::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
-FROM outbox_messages WHERE outage_error IS NOT NULL LIMIT $1::int;
+FROM outbox_messages WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT $1::int;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.

@@ -341,13 +341,13 @@ FROM (SELECT value ->> 'seq' AS seq, value ->> 'lease_token' AS lease_token, val
 WHERE {seq o} = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING seq;
 
--- Returns up to ?1 rows that have an outage error.
+-- Returns up to ?1 rows that have an outage error, newest first.
 --
 -- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
 -- time.
 -- name: outage_errors
 SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
-FROM outbox_messages INDEXED BY outbox_messages_outage WHERE outage_error IS NOT NULL LIMIT ?1;
+FROM outbox_messages INDEXED BY outbox_messages_outage WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT ?1;
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.

@@ -23,7 +23,7 @@ func NewPublishErrors(work *uow.UnitOfWork) *PublishErrors {
 }
 
 // AddTo returns found, the failure groups of the outbox's rejected rows, with the outage errors added. It examines up to
-// limit errors, and includes those for which include returns true. include also receives the database's time.
+// limit errors, newest first, and includes those for which include returns true. include also receives the database's time.
 func (p *PublishErrors) AddTo(
 	ctx context.Context,
 	found inbox.Failures,
