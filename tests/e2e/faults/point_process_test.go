@@ -205,7 +205,7 @@ func handle(f *fault) message.HandlerFunc {
 func forwarded(ctx context.Context, db *sql.DB) bool {
 	for ctx.Err() == nil {
 		var n int
-		if err := db.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded')
+		if err := db.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM outbox_messages WHERE state NOT IN ('forwarded', 'canceled'))
 			+ (SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased'))`).Scan(&n); err == nil && n == 0 {
 			return true
 		}

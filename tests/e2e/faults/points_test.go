@@ -162,7 +162,7 @@ func (db pointDatabase) violations(t *testing.T, point, kind string) (broken []s
 	check(effects == 0, "effect lost")
 	check(effects > 1, "effect doubled")
 	check(count(`SELECT count(*) FROM inbox_messages WHERE message_id = 'm' AND state = 'p'`) != 1, "no inbox row")
-	check(count(`SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`) > 0, "outbox row left")
+	check(count(`SELECT count(*) FROM outbox_messages WHERE state NOT IN ('forwarded', 'canceled')`) > 0, "outbox row left")
 	published := count(`SELECT count(*) FROM published`)
 	check(published == 0, "answer lost")
 

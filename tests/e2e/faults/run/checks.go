@@ -49,9 +49,9 @@ func commonChecks(e engine, all, ordered []string) []check {
 			SELECT c.name, o.id, '' FROM orders AS o CROSS JOIN (SELECT '` + names + `' AS name) AS c
 			WHERE NOT EXISTS (SELECT 1 FROM effects AS e WHERE e.id = o.id AND e.consumer = c.name)`},
 		{"outbox not drained", false, `
-			SELECT topic, ` + e.orderID + `, ` + waits + ` FROM outbox_messages WHERE state <> 'forwarded' ORDER BY seq`},
+			SELECT topic, ` + e.orderID + `, ` + waits + ` FROM outbox_messages WHERE state NOT IN ('forwarded', 'canceled') ORDER BY seq`},
 		{"inbox not drained", false, `
-			SELECT consumer, ` + e.orderID + `, ` + waits + ` FROM inbox_stored WHERE state <> 'processed' ORDER BY seq`},
+			SELECT consumer, ` + e.orderID + `, ` + waits + ` FROM inbox_stored WHERE state NOT IN ('processed', 'canceled') ORDER BY seq`},
 		{"inbox row in a state without exit", false, `
 			SELECT consumer, message_id, concat('state ', state) FROM inbox_messages WHERE state IN ('a', 'l')`},
 	}

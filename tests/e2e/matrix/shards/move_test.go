@@ -177,4 +177,8 @@ func TestMoveReportsUnfinishedMessages(t *testing.T) {
 	}
 
 	require.NotContains(t, listed, "other-tenant")
+
+	_, err = s.inbox.Cancel(t.Context(), "shipping", "accepted")
+	require.NoError(t, err)
+	require.NotContains(t, move{source: s.dsn}.documented(t, 0), "|shipping|")
 }
