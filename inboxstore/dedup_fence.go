@@ -247,13 +247,13 @@ func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string,
 // leaseList encodes leases as JSON, for use as a single statement parameter.
 func leaseList(leases []outboxstore.Lease) string {
 	type wireLease struct {
-		Seq     int64  `json:"seq"`
-		Receipt string `json:"lease_token"`
+		Seq        int64  `json:"seq"`
+		LeaseToken string `json:"lease_token"`
 	}
 
 	list := make([]wireLease, len(leases))
 	for i, l := range leases {
-		list[i] = wireLease{Seq: l.Seq, Receipt: l.Receipt}
+		list[i] = wireLease{Seq: l.Seq, LeaseToken: l.Receipt}
 	}
 
 	return sqlrun.JSON(list)

@@ -161,7 +161,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	return []purge.Kind{
 		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.sql, s.purgeProcessed), OldestStatement: "oldest_inbox"},
 		stored("stored", storedProcessed, keep.Stored),
-		stored("canceled", "canceled", keep.Stored),
+		stored("canceled", storedCanceled, keep.Stored),
 		stored("dead", storedDead, keep.Dead),
 		{Name: "failure", Retention: keep.failureCountAge(), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "oldest_failure"},
 	}
@@ -268,7 +268,7 @@ func (s *sqlRetention) purgeStripped(ctx context.Context, retention time.Duratio
 		return nil
 	}
 
-	for _, state := range []string{storedProcessed, "canceled"} {
+	for _, state := range []string{storedProcessed, storedCanceled} {
 		deleteChunk := purge.InNewTx(s.sql, func(ctx context.Context, c *purge.Chunk) (int64, error) {
 			return c.Delete(ctx, s.sql, "delete_stripped", c.From.Seq, state)
 		})

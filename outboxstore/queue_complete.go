@@ -127,8 +127,8 @@ func (q *sqlQueue) complete(ctx context.Context, leases []Lease, keep bool) (int
 // wireClaim is the JSON form of rows that share a lease token. Every message is completed, and
 // the database parses this form twice as fast as one JSON object per row.
 type wireClaim struct {
-	Receipt string  `json:"lease_token"`
-	Seqs    []int64 `json:"seqs"`
+	LeaseToken string  `json:"lease_token"`
+	Seqs       []int64 `json:"seqs"`
 }
 
 // groupByLeaseToken groups leases by their token, in the order in which the tokens first appear.
@@ -139,7 +139,7 @@ func groupByLeaseToken(leases []Lease) (claims []wireClaim) {
 		if !known {
 			i = len(claims)
 			at[l.Receipt] = i
-			claims = append(claims, wireClaim{Receipt: l.Receipt})
+			claims = append(claims, wireClaim{LeaseToken: l.Receipt})
 		}
 
 		claims[i].Seqs = append(claims[i].Seqs, l.Seq)

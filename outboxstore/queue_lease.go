@@ -44,13 +44,13 @@ type releaseOptions = backend.Handle[storage.ReleaseOptions]
 
 // wireLease is the JSON form of a lease and of the change to its row.
 type wireLease struct {
-	Seq     int64  `json:"seq"`
-	Receipt string `json:"lease_token"`
-	Delay   int64  `json:"delay,omitempty"` // in microseconds
-	Error   string `json:"error,omitempty"`
-	Allowed int    `json:"allowed,omitempty"` // see [storage.Rejection.Allowed]
-	Unused  int    `json:"unused,omitempty"`  // subtracted from the row's attempts
-	Held    bool   `json:"held"`              // see [storage.Rejection.Hold]
+	Seq        int64  `json:"seq"`
+	LeaseToken string `json:"lease_token"`
+	Delay      int64  `json:"delay,omitempty"` // in microseconds
+	Error      string `json:"error,omitempty"`
+	Allowed    int    `json:"allowed,omitempty"` // see [storage.Rejection.Allowed]
+	Unused     int    `json:"unused,omitempty"`  // subtracted from the row's attempts
+	Held       bool   `json:"held"`              // see [storage.Rejection.Hold]
 
 	Unclassified int `json:"unclassified,omitempty"` // added to the row's unclassified rejections
 }
@@ -94,11 +94,11 @@ func (q *sqlQueue) release(ctx context.Context, releases []Release) (int, error)
 	for i, r := range releases {
 		rewind = rewind.Union(backend.Of(r).Rewind)
 		list[i] = wireLease{
-			Seq:     r.Lease.Seq,
-			Receipt: r.Lease.Receipt,
-			Delay:   max(0, r.Delay.Microseconds()),
-			Error:   r.outageError,
-			Unused:  r.attemptsToUndo(),
+			Seq:        r.Lease.Seq,
+			LeaseToken: r.Lease.Receipt,
+			Delay:      max(0, r.Delay.Microseconds()),
+			Error:      r.outageError,
+			Unused:     r.attemptsToUndo(),
 		}
 	}
 
@@ -244,7 +244,7 @@ func lostLeasesError(op string, list []wireLease, changed []int64) error {
 	e := &LeaseLostError{Op: op, Asked: len(list)}
 	for _, l := range list {
 		if !wasChanged[l.Seq] {
-			e.Lost = append(e.Lost, Lease{Seq: l.Seq, Receipt: l.Receipt})
+			e.Lost = append(e.Lost, Lease{Seq: l.Seq, Receipt: l.LeaseToken})
 		}
 	}
 
@@ -262,7 +262,7 @@ func wireLeases[L Lease | storage.Lease](leases []L) []wireLease {
 	list := make([]wireLease, len(leases))
 	for i := range leases {
 		l := Lease(leases[i])
-		list[i] = wireLease{Seq: l.Seq, Receipt: l.Receipt}
+		list[i] = wireLease{Seq: l.Seq, LeaseToken: l.Receipt}
 	}
 	return list
 }

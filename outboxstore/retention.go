@@ -119,7 +119,7 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 // purgeKinds describes the finished rows to package purge, which tracks the series. For each state, it gives the
 // function that deletes a chunk, and the statement that finds the oldest row for [sqlRetention.lag].
 func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
-	for _, kind := range append(policy.kinds(), purgeKind{state: "canceled", age: policy.Forwarded}) {
+	for _, kind := range append(policy.kinds(), purgeKind{state: stateCanceled, age: policy.Forwarded}) {
 		state := string(kind.state)
 
 		// c.Delete supplies the time of the position c.From itself, so only the row number is passed here.

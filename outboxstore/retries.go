@@ -29,12 +29,12 @@ func wireRejections(rejections []storage.Rejection) []wireLease {
 	list := make([]wireLease, len(rejections))
 	for i, r := range rejections {
 		list[i] = wireLease{
-			Seq:     r.Lease.Seq,
-			Receipt: r.Lease.Receipt,
-			Delay:   max(0, r.Delay.Microseconds()),
-			Error:   inbox.Clean(r.Error, MaxErrorLength),
-			Allowed: max(1, r.Allowed),
-			Held:    r.Hold,
+			Seq:        r.Lease.Seq,
+			LeaseToken: r.Lease.Receipt,
+			Delay:      max(0, r.Delay.Microseconds()),
+			Error:      inbox.Clean(r.Error, MaxErrorLength),
+			Allowed:    max(1, r.Allowed),
+			Held:       r.Hold,
 		}
 
 		if r.Unclassified {

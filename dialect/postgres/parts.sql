@@ -59,8 +59,3 @@ substr({1}.consumer, strpos({1}.consumer, '/') + 1)
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}
     AND ({after_service h} = {last_segment h.consumer}
          OR {not_in_queue {after_service h}} AND {not_in_queue {retry_queue {after_service h}}}))
-
--- Whether the table {1} exists and this role may read it. The statements named "available" use it,
--- because a query on a missing table would write an error to the server's log at every poll.
--- part: readable
-coalesce(has_table_privilege(to_regclass('{1}'), 'SELECT'), false)

@@ -1,6 +1,11 @@
 -- Statements that show throttled consumers and erase their tenants, for PostgreSQL. They need
 -- migrations/optional/throttle.sql. Most databases lack it, so callers run available or installed first.
 
+-- Whether the table {1} exists and this role may read it. A query on a missing table would write an
+-- error to the server's log at every poll.
+-- part: readable
+coalesce(has_table_privilege(to_regclass('{1}'), 'SELECT'), false)
+
 -- Reports whether the tables can be read. Tables in another schema belong to another inbox.
 -- name: available
 SELECT {readable inbox_stored_throttles} AND {readable inbox_stored_rates} AND count(DISTINCT relnamespace) = 1

@@ -68,7 +68,7 @@ func (r Reporter) Start(ctx context.Context) (stop func()) {
 	w := &heartbeatWriter{
 		reporter:  r,
 		table:     NewHeartbeatTable(r.Work),
-		heartbeat: Heartbeat{ID: rand.Text(), Name: r.Name, Version: libraryVersion(), Report: &Report{Standalone: r.standalone}},
+		heartbeat: Heartbeat{ID: rand.Text(), Name: r.Name, Version: libraryVersion(), Report: Report{Standalone: r.standalone}},
 	}
 	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
 
@@ -163,7 +163,7 @@ func (w *heartbeatWriter) describeWork() {
 	w.listsWork = true
 	w.heartbeat.Consumers = consumers
 	w.heartbeat.PurgeLag = time.Duration(w.purgeLag.Load())
-	w.heartbeat.Report = &Report{
+	w.heartbeat.Report = Report{
 		Forwards:   w.reporter.Forwards,
 		Standalone: w.reporter.standalone,
 		Timeouts:   consumersTimingOut(w.reporter.Work),

@@ -113,7 +113,7 @@ func TestE11_FirstHeartbeatListsNoWork(t *testing.T) {
 			all, err := NewHeartbeatTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context())
 			require.NoError(t, err)
 			for _, h := range all {
-				reports = append(reports, *h.Report)
+				reports = append(reports, h.Report)
 			}
 			return reports
 		}

@@ -138,7 +138,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 			return scan(append(dest, &r.overrun.Consumer, &r.overrun.Seq, &running)...)
 		}
 
-		r.heartbeat, err = scanWithReport(scanWithOverrun)
+		r.heartbeat, err = scanHeartbeat(scanWithOverrun)
 		r.overrun.Running = time.Duration(running) * time.Microsecond
 		return r, err
 	}

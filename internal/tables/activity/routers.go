@@ -38,7 +38,7 @@ type Heartbeat struct {
 	Version        string // of the library
 	Consumers      []string
 	PurgeLag       time.Duration
-	Report         *Report // Write takes nil for an empty report
+	Report         Report
 
 	// SeenAt is the time of the last write, and Age is the time from then until the read. Both come from the database's
 	// clock, and Write ignores them.
@@ -57,10 +57,10 @@ type Report struct {
 }
 
 // Forwards reports whether the process runs an outbox forwarder.
-func (h Heartbeat) Forwards() bool { return h.Report != nil && h.Report.Forwards }
+func (h Heartbeat) Forwards() bool { return h.Report.Forwards }
 
 // Standalone reports whether the heartbeat is that of a forwarder without a router.
-func (h Heartbeat) Standalone() bool { return h.Report != nil && h.Report.Standalone }
+func (h Heartbeat) Standalone() bool { return h.Report.Standalone }
 
 // HeartbeatTable stores the heartbeats of all routers.
 type HeartbeatTable struct{ db *sqlrun.Runner }
@@ -72,11 +72,10 @@ func NewHeartbeatTable(work *uow.UnitOfWork) *HeartbeatTable {
 
 // Read returns the heartbeats, newest first.
 func (r *HeartbeatTable) Read(ctx context.Context) ([]Heartbeat, error) {
-	return sqlrun.QuerySmallTable(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanWithReport)
+	return sqlrun.QuerySmallTable(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanHeartbeat)
 }
 
-func scanWithReport(scan sqlrun.Scan) (h Heartbeat, err error) {
-	h.Report = new(Report)
+func scanHeartbeat(scan sqlrun.Scan) (h Heartbeat, err error) {
 	var consumers, timeouts string
 	var lagMicros int64
 	var seen, now storage.Time
@@ -107,10 +106,6 @@ func (r *HeartbeatTable) Write(ctx context.Context, h Heartbeat, prune bool) err
 // Its transaction uses Read Committed, whatever the database's default. Each statement of deleteObsolete therefore sees
 // the heartbeats that other routers have renewed since the transaction began.
 func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, beforeLock func()) error {
-	if h.Report == nil {
-		h.Report = new(Report)
-	}
-
 	// A nil slice must be stored as [], not as null.
 	consumers := sqlrun.JSON(append([]string{}, h.Consumers...))
 	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...))
@@ -132,7 +127,7 @@ func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, bef
 
 // deleteObsolete deletes up to pruneChunk obsolete heartbeats, in the transaction of ctx.
 func (r *HeartbeatTable) deleteObsolete(ctx context.Context) error {
-	all, err := sqlrun.All(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanWithReport)
+	all, err := sqlrun.All(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanHeartbeat)
 	if err != nil {
 		return err
 	}

@@ -4,9 +4,7 @@ package schema
 
 import (
 	"context"
-	"embed"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -46,8 +44,7 @@ func (ps Problems) Error() string {
 //
 // It returns nil for the unit of work of the stores in memory.
 func Check(ctx context.Context, work *uow.UnitOfWork, needs Needs) error {
-	inMemory := work.Validate() == nil && work.Dialect().SQL == fs.FS(embed.FS{})
-	if inMemory {
+	if sqlrun.InMemory(work) {
 		return nil
 	}
 

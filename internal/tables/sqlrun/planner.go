@@ -88,7 +88,7 @@ func (r *Runner) RestoreSettings(ctx context.Context, previous string) error {
 // [Runner.RestoreSettings], or "" if it has changed none.
 //
 // name is the statement that measures the tables, such as before_fence. Its finding is cached in the runner. If the
-// dialect lacks the statement, nothing is changed.
+// database needs no such statement, nothing is changed.
 func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous string, err error) {
 	if !r.HasPlannerSettings() || !r.Has(name) {
 		return "", nil

@@ -33,7 +33,7 @@ func (r *Runner) RowWithoutTx(ctx context.Context, name string, args []any, dest
 	return sqlrows.First(rows, dest...)
 }
 
-// queryWithoutTx runs a statement outside any transaction. name is [NoStatement] if the dialect lacks the statement.
+// queryWithoutTx runs a statement outside any transaction. name is [NoStatement] if the database needs none.
 // The result is then [errors.ErrUnsupported] instead of no rows, so that [Runner.RetryInTx] runs the caller's
 // alternative.
 func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (uow.Rows, error) {
@@ -48,7 +48,7 @@ func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (u
 }
 
 // Autocommit is like [Runner.EachWithoutTx] for a write, which runs at the server's default isolation level. It returns
-// [errors.ErrUnsupported], without running anything, if the dialect lacks the statement or the connection cannot
+// [errors.ErrUnsupported], without running anything, if the database needs no such statement or the connection cannot
 // commit it that way. After any other error, the write may have committed.
 //
 // label is appended to the SQL as a comment. Prepared statements are cached by their text, so a new label makes the

@@ -99,7 +99,7 @@ func TestE11_OverviewOfALargeIncident(t *testing.T) {
 	activity.Count(work, "billing", activity.Failed, 200_000)
 	activity.Count(work, "billing", activity.Dead, 12_000)
 	stop()
-	report := &activity.Report{Forwards: true, Timeouts: []string{"mailing"}}
+	report := activity.Report{Forwards: true, Timeouts: []string{"mailing"}}
 	require.NoError(t, activity.NewHeartbeatTable(work).Write(t.Context(), activity.Heartbeat{ID: "a", Name: "shop", Host: "web-1", Consumers: consumers, Report: report}, false))
 	_, err = s.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)

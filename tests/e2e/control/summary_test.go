@@ -219,7 +219,7 @@ func TestE11_PauseIsNotABacklog(t *testing.T) {
 
 func TestE11_StoppedForwarderIsReported(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		beat := func(id, name string, report *activity.Report) {
+		beat := func(id, name string, report activity.Report) {
 			h := activity.Heartbeat{ID: id, Name: name, Consumers: []string{name}, Report: report}
 			require.NoError(t, activity.NewHeartbeatTable(s.work).Write(t.Context(), h, true))
 		}
@@ -228,17 +228,17 @@ func TestE11_StoppedForwarderIsReported(t *testing.T) {
 			return len(items) > 0 && items[len(items)-1].Outbox
 		}
 		expire := func() { historyAge(t, s, "inbox_schema_routers", 1, "seen_at") }
-		beat("other", "mailing", &activity.Report{})
+		beat("other", "mailing", activity.Report{})
 		expire()
 		require.False(t, stopped(), "no forwarder has ever reported")
 
-		beat("worker", "shop", &activity.Report{Forwards: true})
+		beat("worker", "shop", activity.Report{Forwards: true})
 		require.False(t, stopped())
 		expire()
-		beat("api", "shop", &activity.Report{})
+		beat("api", "shop", activity.Report{})
 		require.True(t, stopped(), "a router without a forwarder does not replace it")
 
-		beat("restarted", "shop", &activity.Report{Forwards: true})
+		beat("restarted", "shop", activity.Report{Forwards: true})
 		require.False(t, stopped())
 		expire()
 		require.True(t, stopped())

@@ -91,8 +91,8 @@ func (s *service) verifyReports() {
 	heartbeats, err := activity.NewHeartbeatTable(s.work).Read(s.ctx)
 	require.NoError(s.t, err)
 	require.Len(s.t, heartbeats, 2)
-	assert.Equal(s.t, &activity.Report{Forwards: true, Standalone: true, Timeouts: []string{}}, heartbeats[0].Report)
-	assert.Equal(s.t, &activity.Report{Timeouts: []string{compensated.name}}, heartbeats[1].Report)
+	assert.Equal(s.t, activity.Report{Forwards: true, Standalone: true, Timeouts: []string{}}, heartbeats[0].Report)
+	assert.Equal(s.t, activity.Report{Timeouts: []string{compensated.name}}, heartbeats[1].Report)
 }
 
 func (s *service) verifyOutbox() {
