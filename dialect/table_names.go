@@ -11,8 +11,9 @@ import (
 )
 
 // Names configures the names of the library's tables. A name may contain up to 40 lower-case
-// letters, digits and underscores, and must not start with a digit. See
-// docs/databases.md#schemas-and-table-names.
+// letters, digits and underscores, and must not start with a digit. Migrations change
+// the five tables together, so services should share all of them or none: for a separate outbox,
+// set another Schema, or all five names. See docs/databases.md#schemas-and-table-names.
 type Names struct {
 	// Schema is the schema that contains the tables. By default, table names are unqualified, and
 	// the connection's search path resolves them.

@@ -8,6 +8,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
 
 // BackTo reverts all migrations with a number greater than version, newest first. It deletes no
@@ -54,13 +55,13 @@ func BackToWithProgress(ctx context.Context, db *sql.DB, d dialect.Dialect, vers
 	}
 
 	// On MySQL, the history does not list migration 11 after it was interrupted, although it has changed the tables.
-	mayBeInterrupted := current == lastOfVersionOne && version == lastOfVersionOne
+	mayBeInterrupted := current == catalog.LastOfVersionOne && version == catalog.LastOfVersionOne
 	if current <= version && !mayBeInterrupted {
 		return nil
 	}
 
 	// goose would reject an unknown migration too, but only after the steps below.
-	if current > newestKnownVersion(d) {
+	if current > catalog.LatestMigration(d) {
 		return wrapError("back", explainNewerRelease(goose.ErrVersionNotFound))
 	}
 

@@ -34,10 +34,11 @@ const (
 
 	// mysqlOldTransactions is for servers that do not list metadata locks, as MariaDB does not by default.
 	mysqlOldTransactions = `
-		SELECT CONCAT('connection ', p.id, ' (user ', p.user, ' at ', p.host, ', since ', x.trx_started, ')')
+		SELECT CONCAT('connection ', p.id, ' (user ', p.user, ' at ', p.host, ', since ', MIN(x.trx_started), ')')
 		FROM information_schema.innodb_trx AS x JOIN information_schema.processlist AS p ON p.id = x.trx_mysql_thread_id
 		WHERE p.id <> CONNECTION_ID()
-		ORDER BY p.db <=> COALESCE(NULLIF('{schema}', ''), DATABASE()) DESC, x.trx_started LIMIT 5`
+		GROUP BY p.id, p.user, p.host, p.db
+		ORDER BY p.db <=> COALESCE(NULLIF('{schema}', ''), DATABASE()) DESC, MIN(x.trx_started) LIMIT 5`
 )
 
 // describeBlockers says which sessions use the tables, after a statement has failed to lock them. If the role may not

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
 
 // The repair of an empty history recognizes a migration only by its tables and indexes. It would run a migration with
@@ -15,7 +16,7 @@ func TestD3_EveryMigrationCanBeRecognized(t *testing.T) {
 		t.Run(d.Name, func(t *testing.T) {
 			migrations, err := readMigrations(d)
 			require.NoError(t, err)
-			require.Len(t, migrations, int(newestKnownVersion(d)))
+			require.Len(t, migrations, int(catalog.LatestMigration(d)))
 
 			// The other statements of the first migration insert its initial rows.
 			first := migrations[0]

@@ -24,8 +24,7 @@ import (
 
 const (
 	conversionFile      = "00011_schema_version_two.sql"
-	conversionMigration = 11
-	lastOfVersionOne    = conversionMigration - 1
+	conversionMigration = catalog.LastOfVersionOne + 1
 
 	// interruptedVersion is the schema version while MySQL's tables are partly converted. No release starts on it.
 	interruptedVersion  = 0
@@ -39,6 +38,9 @@ type conversion struct {
 	d        dialect.Dialect
 	target   int // the schema version to reach
 	progress func(step string)
+
+	// minObservation is how long awaitStop watches for heartbeats, even if none is live.
+	minObservation time.Duration
 
 	// stopped has the heartbeats that were live at firstPollAt. It is nil without awaitStop, and heartbeats are then ignored.
 	stopped     heartbeatTimes
@@ -64,20 +66,17 @@ func (c *conversion) history() (database.Store, error) {
 	return store, err
 }
 
-// readState reads the current state. If the migration does not apply, it reports the target's schema version and no
-// migration.
+// readState reads the current state. Before migration 10, it reports the target's schema version, because there is
+// nothing to convert.
 func (c *conversion) readState(ctx context.Context, s session) (conversionState, error) {
 	state := conversionState{schemaVersion: c.target}
-	if _, err := fs.Stat(c.d.Migrations, conversionFile); err != nil {
-		return state, nil //nolint:nilerr // a custom dialect can have other migrations
-	}
 
 	err := readLatest(ctx, s, c.d, func(q querier) error {
 		query := `SELECT coalesce(max(version_id), 0) FROM ` + gooseTable(c.d, "_history")
 		if err := q.QueryRowContext(ctx, query).Scan(&state.latestMigration); err != nil {
 			return err
 		}
-		if state.latestMigration < lastOfVersionOne {
+		if state.latestMigration < catalog.LastOfVersionOne {
 			return nil
 		}
 
@@ -101,7 +100,7 @@ func (c *conversion) isRecorded(state conversionState) bool {
 	if c.reverts() {
 		return state.latestMigration < conversionMigration
 	}
-	return state.latestMigration != lastOfVersionOne
+	return state.latestMigration != catalog.LastOfVersionOne
 }
 
 // run converts the tables, unless another process has done so. On PostgreSQL, the caller holds the migration lock.
@@ -231,6 +230,9 @@ func (c *conversion) applyInTransaction(ctx context.Context, conn *sql.Conn, sta
 func (c *conversion) applyStepwise(ctx context.Context, conn *sql.Conn, state conversionState, statements []string) error {
 	err := c.execute(ctx, conn, statements)
 	if err == nil {
+		err = c.requireTarget(ctx, conn)
+	}
+	if err == nil {
 		return c.applyInTransaction(ctx, conn, state, nil)
 	}
 
@@ -238,17 +240,17 @@ func (c *conversion) applyStepwise(ctx context.Context, conn *sql.Conn, state co
 	_ = restoreSession(ctx, conn, `ROLLBACK`, `SET SESSION sql_safe_updates = @watermill_safe_updates,
 		SESSION lock_wait_timeout = @watermill_lock_wait /*M! , SESSION max_statement_time = @watermill_time */`)
 
-	if errors.Is(err, errProcessesRunning) {
-		return err
+	// The release that ran before must be able to continue on unchanged tables. After a lost connection, a statement
+	// may still be running.
+	hasEnded := errors.Is(err, errProcessesRunning) || dberror.MySQLNumber(err) != 0
+	if hasEnded && state.schemaVersion != interruptedVersion && c.isUnchanged(ctx, conn) {
+		restore := fmt.Sprintf(`UPDATE inbox_schema SET version = %d WHERE version = 0`, state.schemaVersion)
+		_ = execAndCommit(ctx, conn, c.d.Rewrite(restore))
 	}
 
-	// If the server has rejected the first ALTER TABLE, which is that of the outbox, the tables are unchanged. The
-	// previous release must then be able to restart. After a lost connection, that statement may still be running.
-	if state.schemaVersion == firstSchemaVersion && dberror.MySQLNumber(err) != 0 {
-		unchanged, _ := catalog.HasColumn(ctx, conn, c.d, c.d.Names().Outbox, "receipt")
-		if unchanged {
-			_ = execAndCommit(ctx, conn, c.d.Rewrite(`UPDATE inbox_schema SET version = 1 WHERE version = 0`))
-		}
+	const unknownColumn = 1054 // ER_BAD_FIELD_ERROR
+	if dberror.MySQLNumber(err) == unknownColumn {
+		err = fmt.Errorf("%w; if a trigger names that column, drop it, and recreate it afterward", err)
 	}
 
 	after, readErr := c.readState(ctx, conn)
@@ -257,7 +259,30 @@ func (c *conversion) applyStepwise(ctx context.Context, conn *sql.Conn, state co
 	}
 
 	return fmt.Errorf("%w; the tables may be partly converted, and no release starts on them until migrate up or migrate down --to %d succeeds",
-		err, lastOfVersionOne)
+		err, catalog.LastOfVersionOne)
+}
+
+// requireTarget fails if MySQL's section has left the schema version at 0, as it does if a fact has not been copied.
+func (c *conversion) requireTarget(ctx context.Context, conn *sql.Conn) error {
+	state, err := c.readState(ctx, conn)
+	if err != nil {
+		return err
+	}
+	if state.schemaVersion != c.target {
+		return errors.New("the converted rows differ from their source; stop every process, and drop the tables' triggers")
+	}
+	return nil
+}
+
+// isUnchanged reports whether MySQL's section has stopped before its first change of a table.
+func (c *conversion) isUnchanged(ctx context.Context, conn *sql.Conn) bool {
+	if c.reverts() {
+		_, exists, err := catalog.LocateTable(ctx, conn, c.d, c.d.Names().Stored+"_marks")
+		return err == nil && !exists
+	}
+
+	unchanged, _ := catalog.HasColumn(ctx, conn, c.d, c.d.Names().Outbox, "receipt")
+	return unchanged
 }
 
 // changePattern matches the start of a statement that can take long, also inside one of MySQL's strings.
@@ -265,8 +290,19 @@ var changePattern = regexp.MustCompile(`(?m)^\s*((?:ALTER TABLE|CREATE INDEX(?: 
 
 // execute runs the statements of a section.
 func (c *conversion) execute(ctx context.Context, q querier, statements []string) error {
+	var prepared string // the text from which MySQL has prepared its next statement
+
 	for i, statement := range statements {
-		if change := changePattern.FindStringSubmatch(statement); change != nil {
+		text := statement
+		switch {
+		case strings.HasPrefix(statement, "SET @watermill_step"):
+			prepared = statement
+			text = ""
+		case strings.HasPrefix(statement, "EXECUTE"):
+			text = prepared
+		}
+
+		if change := changePattern.FindStringSubmatch(text); change != nil {
 			c.progress(fmt.Sprintf("Migration %d, statement %d of %d: %s", conversionMigration, i+1, len(statements), change[1]))
 		}
 
@@ -274,16 +310,26 @@ func (c *conversion) execute(ctx context.Context, q querier, statements []string
 			return fmt.Errorf("migration %d, statement %d of %d: %w", conversionMigration, i+1, len(statements), err)
 		}
 
-		// The first statement changes nothing that a rollback would not undo. On PostgreSQL and SQLite it takes the
-		// locks, so no heartbeat can be written between this check and the commit.
-		if i == 0 && c.stopped != nil {
-			if _, err := c.requireNoNewHeartbeat(ctx, q); err != nil {
+		if i+1 == c.preambleLength() && c.stopped != nil {
+			if err := c.requireStillStopped(ctx, q); err != nil {
 				return err
 			}
 		}
 	}
 
 	return nil
+}
+
+// preambleLength returns the number of statements after which no process can start, and no table is converted yet.
+func (c *conversion) preambleLength() int {
+	switch c.d.Name {
+	case dialect.MySQL.Name:
+		return 4 // schema version 0 is committed
+	case dialect.SQLite.Name:
+		return 2 // the first write has taken the database's lock
+	default:
+		return 1 // the tables are locked
+	}
 }
 
 // record adds the migration to the history, or removes it.

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
 
 // Routers and forwarders renew a row of inbox_schema_routers every 10 seconds, and leave it to expire when they stop.
@@ -39,7 +41,8 @@ func (c *conversion) awaitStop(ctx context.Context) error {
 	startedAt := time.Now()
 
 	for {
-		live, err := c.pollHeartbeats(ctx)
+		polledAt := time.Now()
+		live, isConverted, err := c.pollHeartbeats(ctx)
 
 		// A replica that is converting the tables has locked them, and the session's timeouts limit a read's wait.
 		isBlocked := isPostgresTimeout(err) && ctx.Err() == nil && time.Since(startedAt) < maxLockWait
@@ -49,8 +52,12 @@ func (c *conversion) awaitStop(ctx context.Context) error {
 			c.progress("Waiting for another session that has locked the tables")
 		case err != nil:
 			return err
-		case len(live) == 0:
+		case isConverted:
 			return nil
+		case len(live) == 0 && (c.minObservation == 0 || polledAt.Sub(c.firstPollAt) >= c.minObservation):
+			return nil
+		case len(live) == 0:
+			c.progress(fmt.Sprintf("Watching for %s for the first heartbeat of a process that has just started", c.minObservation))
 		case time.Since(c.firstPollAt) > heartbeatExpiry: // the database's clock has been set back since these were written
 			return nil
 		default:
@@ -63,14 +70,14 @@ func (c *conversion) awaitStop(ctx context.Context) error {
 	}
 }
 
-// pollHeartbeats returns the live heartbeats that keep the conversion from starting.
-func (c *conversion) pollHeartbeats(ctx context.Context) (live []heartbeat, err error) {
+// pollHeartbeats returns the live heartbeats that keep the conversion from starting, unless the tables need none.
+func (c *conversion) pollHeartbeats(ctx context.Context) (live []heartbeat, isConverted bool, err error) {
 	state, err := c.readState(ctx, c.db)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if state.schemaVersion == c.target {
-		return nil, nil
+		return nil, true, nil
 	}
 
 	err = readLatest(ctx, c.db, c.d, func(q querier) (err error) {
@@ -81,11 +88,44 @@ func (c *conversion) pollHeartbeats(ctx context.Context) (live []heartbeat, err 
 		// The heartbeat may be that of a replica which has converted the tables since the state was read.
 		state, readErr := c.readState(ctx, c.db)
 		if readErr == nil && state.schemaVersion == c.target {
-			return nil, nil
+			return nil, true, nil
 		}
 	}
 
-	return live, err
+	return live, false, err
+}
+
+// mayHaveNewProcess reports whether a process of schema version 1 can be running that has yet to write its first
+// heartbeat. Call it before any migration, after which a first installation looks the same.
+func mayHaveNewProcess(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
+	if visibleSchemaVersion(ctx, db, d).V != firstSchemaVersion {
+		return false
+	}
+
+	_, hasHeartbeats, err := catalog.LocateTable(ctx, db, d, d.Names().Version+"_routers")
+	return hasHeartbeats || err != nil
+}
+
+// requireStillStopped checks the heartbeats for the last time, inside the migration.
+func (c *conversion) requireStillStopped(ctx context.Context, q querier) error {
+	if c.d.Name != dialect.Postgres.Name {
+		_, err := c.requireNoNewHeartbeat(ctx, q)
+		return err
+	}
+
+	// A forced policy could hide heartbeats from the owner.
+	for _, statement := range []string{`SAVEPOINT heartbeats`, `ALTER TABLE inbox_schema_routers NO FORCE ROW LEVEL SECURITY`} {
+		if _, err := q.ExecContext(ctx, c.d.Rewrite(statement)); err != nil {
+			return err
+		}
+	}
+
+	if _, err := c.requireNoNewHeartbeat(ctx, q); err != nil {
+		return err
+	}
+
+	_, err := q.ExecContext(ctx, `ROLLBACK TO SAVEPOINT heartbeats`)
+	return err
 }
 
 // requireNoNewHeartbeat returns the live heartbeats. Its first call remembers them. A later call fails if one of them

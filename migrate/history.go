@@ -5,10 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-
-	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
@@ -19,7 +16,7 @@ import (
 // is safe because Dialect.Validate allows only letters, digits and underscores.
 
 // errNoHistory is returned when the tables exist but goose's migration history has no record of them.
-var errNoHistory = errors.New("the tables exist but have no readable migration history, so nothing was changed; if another tool created them, migrate with that tool; otherwise use a user that can read the history table")
+var errNoHistory = errors.New("the tables exist but have no readable migration history, so nothing was changed; migrate as the owner of the tables, who can read the history table; if another tool created them, migrate with that tool")
 
 // Version returns the number of the latest migration that [Up] has applied. It returns 0 if the
 // tables do not exist, were created by another tool, or have lost their migration history. It does not
@@ -63,6 +60,38 @@ func rejectNewerSchema(ctx context.Context, db *sql.DB, d dialect.Dialect) error
 		errNewerSchema, version.V, dialect.SchemaVersion)
 }
 
+var errUnconvertedTable = errors.New("migration 11 has run with other table names")
+
+// rejectUnconvertedTables returns [errUnconvertedTable] if a message table of schema version 1 shares its version table
+// with tables that are converted. The history then lists migration 11, which cannot convert a single table.
+func rejectUnconvertedTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	if visibleSchemaVersion(ctx, db, d).V != secondSchemaVersion {
+		return nil
+	}
+
+	for _, table := range []string{d.Names().Outbox, d.Names().Stored} {
+		hasOldColumn, err := catalog.HasColumn(ctx, db, d, table, "receipt")
+		if err != nil {
+			return err
+		}
+		if !hasOldColumn {
+			continue
+		}
+
+		hasNewColumn, err := catalog.HasColumn(ctx, db, d, table, "lease_token")
+		if err != nil {
+			return err
+		}
+		if !hasNewColumn {
+			return fmt.Errorf("%w, and has left %[2]s at schema version 1; to convert it, stop its processes, choose unused names for all five tables, "+
+				"and run migrate up and migrate down --to 10 with them; then run migrate up with %[2]s in place of its unused name; "+
+				"see docs/upgrading.md#services-that-share-tables", errUnconvertedTable, table)
+		}
+	}
+
+	return nil
+}
+
 // visibleSchemaVersion returns the version of the schema being migrated, which is invalid if it cannot be read.
 func visibleSchemaVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version sql.Null[int]) {
 	_ = readLatest(ctx, db, d, func(q querier) error {
@@ -77,7 +106,7 @@ func visibleSchemaVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (v
 
 // isUpToDate reports whether [Up] has nothing to do. It only reads, and returns false if a query fails.
 func isUpToDate(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
-	if !isMigratedBetween(ctx, db, d, newestKnownVersion(d), math.MaxInt64) {
+	if !isMigratedBetween(ctx, db, d, catalog.LatestMigration(d), math.MaxInt64) {
 		return false
 	}
 
@@ -199,18 +228,6 @@ func checkPostgresPrivileges(ctx context.Context, db *sql.DB, d dialect.Dialect)
 	return nil
 }
 
-// newestKnownVersion returns the number of the latest migration that this release knows.
-func newestKnownVersion(d dialect.Dialect) (version int64) {
-	// Glob fails only for a malformed pattern. A file whose name has no number is not a migration.
-	files, _ := fs.Glob(d.Migrations, "*.sql")
-	for _, name := range files {
-		if number, err := goose.NumericComponent(name); err == nil {
-			version = max(version, number)
-		}
-	}
-	return version
-}
-
 // migratedByNewerRelease reports whether the database has a migration that this release does not know.
 // A newer release may then have replaced the index that this release would build. It returns false if
 // the history cannot be read, so that a role without that privilege still learns which indexes are
@@ -221,5 +238,5 @@ func migratedByNewerRelease(ctx context.Context, db *sql.DB, d dialect.Dialect) 
 		return false
 	}
 
-	return version > newestKnownVersion(d)
+	return version > catalog.LatestMigration(d)
 }

@@ -15,8 +15,11 @@ import (
 	"github.com/pressly/goose/v3/lock"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
 
 // Up applies all pending migrations. If the dialect names a schema, that schema must already exist.
@@ -29,9 +32,10 @@ import (
 // it as a deployment step.
 //
 // Migration 11 is incompatible with earlier releases. Before it, Up waits up to 25 seconds for the
-// heartbeats of stopped routers and forwarders to expire. If one of them is still running, Up fails
-// and names it, and that release keeps working. Producers, webhooks and handlers that use Chain have no
-// heartbeat, so Up cannot detect them: stop them first. If another session keeps the tables locked,
+// heartbeats of stopped routers and forwarders to expire, and at least 6 seconds for the first
+// heartbeat of one that has just started. If one of them is running, Up fails and names it, and that
+// release keeps working. Producers, webhooks and handlers that use Chain have no heartbeat,
+// so Up cannot detect them: stop them first. If another session keeps the tables locked,
 // Up fails after three attempts of a few seconds, and names that session. After an interruption, call
 // Up again.
 //
@@ -65,15 +69,23 @@ func UpWithProgress(ctx context.Context, db *sql.DB, d dialect.Dialect, progress
 		progress = ignoreProgress
 	}
 
-	err = retryOnSQLite(ctx, d, func() error { return applyAll(ctx, db, d, p, progress) })
+	c := &conversion{db: db, d: d, target: secondSchemaVersion, progress: progress}
+	if mayHaveNewProcess(ctx, db, d) {
+		c.minObservation = testhook.FirstHeartbeatWait
+	}
+
+	err = retryOnSQLite(ctx, d, func() error { return applyAll(ctx, db, d, p, c) })
 	return wrapError("up", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
 func ignoreProgress(string) {}
 
 // applyAll implements [Up].
-func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provider, progress func(string)) error {
+func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provider, c *conversion) error {
 	if err := rejectNewerSchema(ctx, db, d); err != nil {
+		return err
+	}
+	if err := rejectUnconvertedTables(ctx, db, d); err != nil {
 		return err
 	}
 
@@ -102,7 +114,7 @@ func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provi
 
 	// On MySQL, goose takes the migration lock itself; see [mysqlProvider].
 	err = withPostgresLock(ctx, db, d, func() error {
-		if _, err := p.UpTo(ctx, lastOfVersionOne); err != nil {
+		if _, err := p.UpTo(ctx, catalog.LastOfVersionOne); err != nil {
 			return err
 		}
 
@@ -117,12 +129,11 @@ func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provi
 	// The builds precede the conversion, so that the previous release can run during them. They and the wait for its
 	// heartbeats can take long, so neither holds the migration lock.
 	if hasIndexMigrations(d) {
-		if err := buildIndexes(ctx, db, d, progress); err != nil {
+		if err := buildIndexes(ctx, db, d, c.progress); err != nil {
 			return fmt.Errorf("build indexes: %w", err)
 		}
 	}
 
-	c := &conversion{db: db, d: d, target: secondSchemaVersion, progress: progress}
 	if err := c.awaitStop(ctx); err != nil {
 		return err
 	}
@@ -163,7 +174,7 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 			return err
 		}
 
-		if isReadOnly(err) || errors.Is(err, errProcessesRunning) || errors.Is(err, errNewerSchema) {
+		if isReadOnly(err) || errors.Is(err, errProcessesRunning) || errors.Is(err, errNewerSchema) || errors.Is(err, errUnconvertedTable) {
 			return err
 		}
 
@@ -260,7 +271,8 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 //
 // On MySQL and MariaDB, the SQL of migration 5 builds its indexes online, and fails if one of them
 // already exists. Migration 11 uses session variables there, so run the script on one connection. On
-// the other databases, run it in one transaction. The script does not check heartbeats.
+// the other databases, run it in one transaction. Stop at the first error. The script does not check
+// heartbeats.
 func Print(d dialect.Dialect) (string, error) {
 	tree, err := FS(d)
 	if err != nil {
@@ -373,6 +385,9 @@ func wrapError(step string, err error) error {
 	}
 	if isReadOnly(err) {
 		return fmt.Errorf("migrate: %s: %w; the tables need a change, so connect to the primary, or open the database for writing", step, err)
+	}
+	if dberror.IsPermissionDenied(err) && dberror.MySQLNumber(err) == 0 {
+		return fmt.Errorf("migrate: %s: %w; migrate as the owner of the tables", step, err)
 	}
 	return fmt.Errorf("migrate: %s: %w", step, withMySQLRemedy(err))
 }

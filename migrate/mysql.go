@@ -172,7 +172,7 @@ func createMySQLHistoryIfMissing(ctx context.Context, db *sql.DB, d dialect.Dial
 func withMySQLRemedy(err error) error {
 	switch dberror.MySQLNumber(err) {
 	case mysqlDatabaseDenied, mysqlTableDenied:
-		return fmt.Errorf("%w; migrate as a user with the required privileges", err)
+		return fmt.Errorf("%w; migrate as a user with the required privileges, such as the owner of the tables", err)
 	case mysqlNoDatabaseNamed:
 		return fmt.Errorf("%w; add the database name after the slash in the connection string, or set dialect.Names.Schema", err)
 	case mysqlNoSuchDatabase:

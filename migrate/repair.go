@@ -148,7 +148,7 @@ func findAppliedMigrations(ctx context.Context, s querier, d dialect.Dialect) (v
 
 	lastRequired := migrations[0].version
 	if len(converted) > 0 {
-		lastRequired = lastOfVersionOne
+		lastRequired = catalog.LastOfVersionOne
 	}
 
 	// A migration without contents leaves no trace. It counts as applied only if a later one is.

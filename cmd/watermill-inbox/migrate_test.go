@@ -93,3 +93,41 @@ func TestTableNamesFromTheEnvironment(t *testing.T) {
 	_, err := os.Stat(e["WATERMILL_INBOX_DSN"])
 	require.NoError(t, err)
 }
+
+func TestMigrateDownReportsSuccess(t *testing.T) {
+	e := migrated(t)
+
+	r := e.run(t, "migrate", "down", "--to", "10", "--yes")
+	require.Zero(t, r.code, r.stderr)
+	require.Equal(t, "The rollback is complete. The schema version is 1, and the latest applied migration is 10.\n", r.stdout)
+
+	require.NotContains(t, e.json(t, "migrate", "down", "--to", "10", "--yes"), "fault")
+}
+
+func TestMigrateStatusFindsADroppedTable(t *testing.T) {
+	e := migrated(t)
+	e.exec(t, `DROP TABLE inbox_schema_attempts`)
+
+	r := e.run(t, "migrate", "status")
+
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stdout, "inbox_schema_attempts")
+}
+
+func TestMigrateStatusAfterAnotherToolHasConverted(t *testing.T) {
+	e := migrated(t)
+	e.exec(t, `DELETE FROM inbox_schema_history WHERE version_id = 11`)
+
+	require.Contains(t, e.run(t, "migrate", "status").stdout, "All migrations are applied")
+}
+
+func TestFailedMigrationDoesNotAdviseCheck(t *testing.T) {
+	e := migrated(t)
+	e.ok(t, "migrate", "down", "--to", "10", "--yes")
+	e.exec(t, `DROP TABLE inbox_stored_marks`)
+
+	r := e.run(t, "migrate", "up")
+
+	require.Equal(t, exitFailed, r.code)
+	require.NotContains(t, r.stderr, "watermill-inbox check")
+}

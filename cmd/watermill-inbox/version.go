@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/migration"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
 
 // versionJSON is the output of version. Fields that the build did not record are omitted.
@@ -89,7 +89,7 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 	}
 
 	for _, d := range dialects {
-		v.Migrations[d.Name] = migration.Latest(d)
+		v.Migrations[d.Name] = int(catalog.LatestMigration(d))
 	}
 
 	if info == nil {

@@ -3,7 +3,8 @@
 --
 -- Each statement commits separately. After an interruption, run either section from its start, on one connection.
 -- Until a section is complete, the schema version is 0, on which no release starts. MySQL has no conditional
--- ALTER TABLE, so a statement that must not run twice is chosen as a string, and then prepared.
+-- ALTER TABLE, so a statement that must not run twice is chosen as a string, and then prepared. So is one that
+-- discards facts: it runs only if they have been copied, because a client may continue after an error.
 
 -- +goose Up
 
@@ -134,11 +135,12 @@ CREATE TABLE IF NOT EXISTS inbox_schema_reports (
     PRIMARY KEY (id)
 ) ENGINE=InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
 
-UPDATE inbox_stored SET stripped = TRUE WHERE state = 'processed' AND stripped = FALSE AND finished_at = 0;
+UPDATE inbox_stored SET stripped = TRUE WHERE state IN ('processed', 'canceled') AND stripped = FALSE AND finished_at = 0;
 
 UPDATE inbox_stored_marks AS k STRAIGHT_JOIN inbox_stored AS o ON o.seq = k.seq
 SET o.erased_at = k.erased_at
-WHERE o.state = 'processed' AND LENGTH(o.payload) = 0 AND o.metadata = '{}' AND COALESCE(o.ordering_key, o.content_type, o.source) IS NULL;
+WHERE o.state IN ('processed', 'canceled')
+  AND LENGTH(o.payload) = 0 AND o.metadata = '{}' AND COALESCE(o.ordering_key, o.content_type, o.source) IS NULL;
 
 UPDATE inbox_stored_marks AS k STRAIGHT_JOIN inbox_stored AS o ON o.seq = k.seq
 SET o.state = 'canceled' WHERE o.state = 'processed' AND k.canceled_at >= o.finished_at;
@@ -168,19 +170,49 @@ SET p.ends_at = e.ends_at;
 UPDATE inbox_schema_routers AS r JOIN inbox_schema_reports AS k ON k.id = r.id
 SET r.forwards = k.forwards, r.standalone = k.standalone, r.timeouts = k.timeouts;
 
-DROP TABLE IF EXISTS inbox_stored_marks, inbox_stored_expiries, outbox_messages_marks, outbox_messages_unclassified, outbox_messages_errors,
-    inbox_schema_pause_ends, inbox_schema_reports;
+-- The first value remains if the second statement fails, as it does if a column is missing.
+SET @watermill_copied = FALSE;
+SET @watermill_copied = NOT EXISTS (SELECT o.lease_token FROM inbox_stored AS o WHERE o.state IN ('processed', 'canceled') AND o.stripped = FALSE AND o.finished_at = 0)
+    AND NOT EXISTS (SELECT 1 FROM inbox_stored_marks AS k JOIN inbox_stored AS o ON o.seq = k.seq
+        WHERE o.state = 'processed' AND k.canceled_at >= o.finished_at
+           OR o.stripped AND o.finished_at <> COALESCE(k.canceled_at, k.erased_at, 0)
+           OR o.state IN ('processed', 'canceled') AND o.erased_at IS NULL AND k.erased_at IS NOT NULL
+              AND LENGTH(o.payload) = 0 AND o.metadata = '{}' AND COALESCE(o.ordering_key, o.content_type, o.source) IS NULL)
+    AND NOT EXISTS (SELECT 1 FROM inbox_stored_expiries AS k JOIN inbox_stored AS o ON o.seq = k.seq
+        WHERE o.finished_at IS NULL AND o.expired_leases IS NULL)
+    AND NOT EXISTS (SELECT o.lease_token FROM outbox_messages_marks AS k JOIN outbox_messages AS o ON o.seq = k.seq
+        WHERE o.state = 'forwarded' AND (k.canceled_at >= o.finished_at
+           OR o.erased_at IS NULL AND (k.erased_at >= o.finished_at OR o.attempt = 0 AND k.erased_at >= o.due_at)))
+    AND NOT EXISTS (SELECT 1 FROM outbox_messages_unclassified AS k JOIN outbox_messages AS o ON o.seq = k.seq
+        WHERE k.failures <= o.rejections AND o.unclassified <> k.failures)
+    AND NOT EXISTS (SELECT 1 FROM outbox_messages_errors AS k JOIN outbox_messages AS o ON o.seq = k.seq
+        WHERE o.finished_at IS NULL AND o.rejections = 0 AND o.attempt >= k.attempt AND o.outage_error IS NULL)
+    AND NOT EXISTS (SELECT 1 FROM inbox_schema_pause_ends AS e JOIN inbox_schema_pauses AS p ON e.box = p.box AND e.name = p.name
+        WHERE e.paused_at = p.paused_at AND p.ends_at IS NULL)
+    AND NOT EXISTS (SELECT 1 FROM inbox_schema_reports AS k JOIN inbox_schema_routers AS r ON r.id = k.id
+        WHERE r.forwards <> k.forwards OR r.standalone <> k.standalone OR r.timeouts <> k.timeouts);
+
+SET @watermill_step = IF(@watermill_copied, '
+    DROP TABLE IF EXISTS inbox_stored_marks, inbox_stored_expiries, outbox_messages_marks, outbox_messages_unclassified, outbox_messages_errors,
+        inbox_schema_pause_ends, inbox_schema_reports', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
 
 DEALLOCATE PREPARE watermill_step;
 SET SESSION sql_safe_updates = @watermill_safe_updates, SESSION lock_wait_timeout = @watermill_lock_wait /*M! , SESSION max_statement_time = @watermill_time */;
 
-UPDATE inbox_schema SET version = 2 WHERE version = 0;
+UPDATE inbox_schema SET version = 2 WHERE version = 0 AND @watermill_copied AND NOT EXISTS (SELECT 1 FROM information_schema.tables
+    WHERE table_schema = IF('inbox_schema' LIKE '%.%', REPLACE(SUBSTRING_INDEX('inbox_schema', '.', 1), '`', ''), DATABASE())
+      AND table_name = REPLACE(SUBSTRING_INDEX('inbox_schema_reports', '.', -1), '`', ''));
 COMMIT;
 
 -- +goose Down
 
 SET @watermill_safe_updates = @@sql_safe_updates, @watermill_lock_wait = @@lock_wait_timeout /*M! , @watermill_time = @@max_statement_time */;
 SET SESSION sql_safe_updates = 0, SESSION lock_wait_timeout = 2 /*M! , SESSION max_statement_time = 0 */;
+
+UPDATE inbox_schema SET version = 0 WHERE version = 2;
+COMMIT;
 
 CREATE TABLE IF NOT EXISTS inbox_stored_marks (
     seq         BIGINT PRIMARY KEY,
@@ -230,9 +262,6 @@ CREATE TABLE IF NOT EXISTS inbox_schema_reports (
     PRIMARY KEY (id)
 ) ENGINE=InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
 
-UPDATE inbox_schema SET version = 0 WHERE version = 2;
-COMMIT;
-
 -- IGNORE retains the side rows of an interrupted run, which may since have changed the messages' states.
 SET @watermill_converted = NOT EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('outbox_messages' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages', '.', 1), '`', ''), DATABASE())
@@ -258,12 +287,21 @@ SET @watermill_step = IF(@watermill_converted, '
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
+SET @watermill_copied = FALSE;
 SET @watermill_step = IF(@watermill_converted, '
+    SET @watermill_copied = NOT EXISTS (SELECT 1 FROM outbox_messages
+        WHERE (state = ''canceled'' OR erased_at IS NOT NULL) AND seq NOT IN (SELECT seq FROM outbox_messages_marks)
+           OR unclassified > 0 AND seq NOT IN (SELECT seq FROM outbox_messages_unclassified)
+           OR outage_error IS NOT NULL AND seq NOT IN (SELECT seq FROM outbox_messages_errors))', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
+
+SET @watermill_step = IF(@watermill_copied, '
     UPDATE outbox_messages SET state = ''forwarded'' WHERE state = ''canceled''', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
-SET @watermill_step = IF(@watermill_converted, '
+SET @watermill_step = IF(@watermill_copied, '
     ALTER TABLE outbox_messages
         DROP CONSTRAINT outbox_messages_state_check,
         CHANGE lease_token receipt VARBINARY(64),
@@ -295,13 +333,27 @@ SET @watermill_step = IF(@watermill_converted, '
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
+SET @watermill_copied = FALSE;
 SET @watermill_step = IF(@watermill_converted, '
+    SET @watermill_copied = NOT EXISTS (SELECT 1 FROM inbox_stored
+        WHERE (state = ''canceled'' OR erased_at IS NOT NULL OR stripped) AND seq NOT IN (SELECT seq FROM inbox_stored_marks)
+           OR expired_leases IS NOT NULL AND seq NOT IN (SELECT seq FROM inbox_stored_expiries))', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
+
+SET @watermill_step = IF(@watermill_copied, '
     UPDATE inbox_stored SET state = ''processed'', finished_at = CASE WHEN stripped THEN 0 ELSE finished_at END
     WHERE state = ''canceled'' OR stripped', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
-SET @watermill_step = IF(@watermill_converted, '
+SET @watermill_step = IF(@watermill_copied, '
+    SET @watermill_copied = NOT EXISTS (SELECT 1 FROM inbox_stored WHERE state = ''canceled'' OR stripped AND finished_at <> 0)', 'DO 0');
+SET @watermill_copied = FALSE;
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
+
+SET @watermill_step = IF(@watermill_copied, '
     ALTER TABLE inbox_stored
         DROP CONSTRAINT inbox_stored_state_check,
         CHANGE lease_token receipt VARBINARY(64),
@@ -328,7 +380,14 @@ SET @watermill_step = IF(@watermill_converted, '
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
+SET @watermill_copied = FALSE;
 SET @watermill_step = IF(@watermill_converted, '
+    SET @watermill_copied = NOT EXISTS (SELECT 1 FROM inbox_schema_pauses
+        WHERE ends_at IS NOT NULL AND (box, name) NOT IN (SELECT box, name FROM inbox_schema_pause_ends))', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
+
+SET @watermill_step = IF(@watermill_copied, '
     ALTER TABLE inbox_schema_pauses DROP ends_at', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
@@ -342,7 +401,13 @@ SET @watermill_step = IF(@watermill_converted, '
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
+SET @watermill_copied = FALSE;
 SET @watermill_step = IF(@watermill_converted, '
+    SET @watermill_copied = NOT EXISTS (SELECT 1 FROM inbox_schema_routers WHERE id NOT IN (SELECT id FROM inbox_schema_reports))', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
+
+SET @watermill_step = IF(@watermill_copied, '
     ALTER TABLE inbox_schema_routers DROP forwards, DROP standalone, DROP timeouts', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
@@ -350,5 +415,9 @@ EXECUTE watermill_step;
 DEALLOCATE PREPARE watermill_step;
 SET SESSION sql_safe_updates = @watermill_safe_updates, SESSION lock_wait_timeout = @watermill_lock_wait /*M! , SESSION max_statement_time = @watermill_time */;
 
-UPDATE inbox_schema SET version = 1 WHERE version = 0;
+UPDATE inbox_schema SET version = 1 WHERE version = 0 AND NOT EXISTS (SELECT 1 FROM information_schema.columns
+    WHERE table_schema = IF('inbox_schema' LIKE '%.%', REPLACE(SUBSTRING_INDEX('inbox_schema', '.', 1), '`', ''), DATABASE())
+      AND column_name IN ('lease_token', 'ends_at', 'forwards') AND table_name IN (
+          REPLACE(SUBSTRING_INDEX('outbox_messages', '.', -1), '`', ''), REPLACE(SUBSTRING_INDEX('inbox_stored', '.', -1), '`', ''),
+          REPLACE(SUBSTRING_INDEX('inbox_schema_pauses', '.', -1), '`', ''), REPLACE(SUBSTRING_INDEX('inbox_schema_routers', '.', -1), '`', '')));
 COMMIT;

@@ -7,6 +7,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// LastOfVersionOne is the number of the last migration of schema version 1.
+const LastOfVersionOne = 10
+
 // SideTables returns the unqualified names of the tables that only schema version 1 has.
 func SideTables(d dialect.Dialect) []string {
 	n := d.Names()

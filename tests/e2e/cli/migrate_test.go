@@ -43,11 +43,11 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	require.Equal(t, 2, code)
 	require.Contains(t, stderr, "1 or more")
 
-	code, _, stderr = tool.run(t, "migrate", "down", "--to", "10", "--yes")
+	code, result, stderr := tool.run(t, "migrate", "down", "--to", "10", "--yes")
 	require.Zero(t, code, stderr)
 	require.Contains(t, stderr, "set Retention in the earlier release")
-	require.Contains(t, stderr, "\nGRANT SELECT, INSERT, UPDATE, DELETE ON public.inbox_stored_marks TO <role>;\n")
-	require.Equal(t, 7, strings.Count(stderr, "GRANT "))
+	require.Contains(t, result, "\nGRANT SELECT, INSERT, UPDATE, DELETE ON public.inbox_stored_marks TO <role>;\n")
+	require.Equal(t, 7, strings.Count(result, "GRANT "))
 
 	const statement = `CREATE INDEX CONCURRENTLY IF NOT EXISTS "inbox_messages_handled" ON inbox_messages (recorded_at) WHERE state = 'p'`
 	for range 2 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -19,7 +20,7 @@ var (
 	sessionOnly = regexp.MustCompile(`^(SET|PREPARE|DEALLOCATE) `)
 )
 
-// sections returns the statements of MySQL's migration 11.
+// sections returns the statements of migration 11 for MySQL or SQLite.
 func sections(db *database) (up, down []string) {
 	files, err := migrate.FS(db.dialect)
 	require.NoError(db.t, err)
@@ -115,8 +116,13 @@ func TestInterruptedUpIsCompletedByARerun(t *testing.T) {
 		db.createVersionOne()
 		one := db.contents()
 
+		step := `UPDATE inbox_schema_pauses`
+		if db.dialect.Name == dialect.Postgres.Name {
+			step = `CREATE INDEX inbox_stored_lapsed`
+		}
+
 		ctx, cancel := context.WithCancel(t.Context())
-		interrupt := onStep(db.dialect.Rewrite(`UPDATE inbox_schema_pauses`), cancel)
+		interrupt := onStep(db.dialect.Rewrite(step), cancel)
 		require.Error(t, migrate.UpWithProgress(ctx, db.DB, db.dialect, interrupt))
 
 		require.NoError(t, db.up())

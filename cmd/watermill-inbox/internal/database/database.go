@@ -97,8 +97,14 @@ func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error
 	return db.RunAndClose(ctx, fn)
 }
 
-// RunAndClose calls fn and closes db. If fn returns a database error, RunAndClose appends advice to run
-// "watermill-inbox check".
+// MigrationError is the error of a migration, which names its remedy. The command "check" would only say to migrate.
+type MigrationError struct{ Err error }
+
+func (e MigrationError) Error() string { return e.Err.Error() }
+func (e MigrationError) Unwrap() error { return e.Err }
+
+// RunAndClose calls fn and closes db. If fn returns a database error other than a [MigrationError], RunAndClose appends
+// advice to run "watermill-inbox check".
 func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
 
@@ -117,6 +123,10 @@ func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) err
 	// because Ctrl-C at a prompt only declines the change.
 	if err != nil && ctx.Err() != nil && !errors.Is(err, cli.ErrUsage) {
 		return fmt.Errorf("interrupted: %w", err)
+	}
+
+	if errors.As(err, new(MigrationError)) {
+		return err
 	}
 
 	// The tests recognize any error of a PostgreSQL server, a missing privilege, a connection failure, and an error that

@@ -2,20 +2,20 @@ package migration
 
 import (
 	"context"
+	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-const (
-	controlMigration = 3  // creates the tables for operator controls
-	lastOfVersionOne = 10 // the last migration of schema version 1
-)
+const controlMigration = 3 // creates the tables for operator controls
 
 func downCommand(app *cli.App) *cobra.Command {
 	var to int64
@@ -31,13 +31,17 @@ With --all, the command drops the tables, including all messages and deduplicati
 With --to, the command rolls back the migrations after the given number and keeps all
 messages. Stop the processes of this release first.
 
---to 10 returns to schema version 1, for release b51448da. The command waits up to 25 seconds for
+--to 10 returns to schema version 1, for an earlier release. The command waits up to 25 seconds for
 heartbeats to expire, and fails if a router or forwarder is still running. It prints the GRANT
 statements for the tables that it recreates. Before you start that release, set its Retention,
 because its defaults purge dead messages and deduplication records that this release retains.
 
-Rolling back migration 10 removes the ends of pauses, which then last until a resume. Rolling back
-migration 3 ends all pauses, and deletes the marks of canceled and erased messages.`,
+Rolling back further deletes what each migration records:
+  10  the ends of pauses, which then last until a resume
+   9  the records of handlers that ran past their timeout
+   8  the counts of expired leases, the publish errors of outages, and the routers' reports
+   7  the counts of unclassified publish errors
+   3  all pauses, and the marks of canceled and erased messages`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hasTo := cmd.Flags().Changed("to")
 			switch {
@@ -51,19 +55,16 @@ migration 3 ends all pauses, and deletes the marks of canceled and erased messag
 			}
 
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-				var err error
-				if all {
-					err = dropTables(ctx, app, db)
-				} else {
-					err = rollBackTo(ctx, app, db, to)
+				if !all {
+					return rollBackTo(ctx, app, db, to)
 				}
-				if err != nil {
+
+				if err := dropTables(ctx, app, db); err != nil {
 					return err
 				}
 
-				// Unlike "migrate status", this command succeeds even if the resulting schema is missing or
-				// incompatible.
-				_, err = printSchemaStatus(ctx, app, db)
+				// Unlike "migrate status", this command succeeds although the tables are missing.
+				_, err := printSchemaStatus(ctx, app, db)
 				return err
 			})
 		},
@@ -101,14 +102,14 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 	if err != nil {
 		return err
 	}
-	isConverted := current >= lastOfVersionOne && schemaVersion != nil && *schemaVersion != 1
-	changesSchemaVersion := version <= lastOfVersionOne && (isConverted || current > lastOfVersionOne || db.HistoryIsEmpty(ctx))
+	isConverted := current >= catalog.LastOfVersionOne && schemaVersion != nil && *schemaVersion != 1
+	changesSchemaVersion := version <= catalog.LastOfVersionOne && (isConverted || current > catalog.LastOfVersionOne || db.HistoryIsEmpty(ctx))
 
 	// current is 0 if no migration is recorded, as when another tool created the tables. That does not show that
 	// there is nothing to roll back, so the case is left to migrate.BackTo.
 	if current > 0 && current <= version && !changesSchemaVersion {
 		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
-		return nil
+		return printRollback(ctx, app, db, nil)
 	}
 
 	// The rollback includes migration 3, and drops the data in its tables: pauses, marks, schedules, activity counts
@@ -138,37 +139,71 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return err
 	}
 
-	if changesSchemaVersion {
-		return printGrants(ctx, app, db)
+	if !changesSchemaVersion {
+		return printRollback(ctx, app, db, nil)
 	}
-	return nil
+
+	grants, err := listGrants(ctx, db)
+	if err != nil {
+		return err
+	}
+	return printRollback(ctx, app, db, grants)
 }
 
-// printGrants prints the GRANT statements for the tables that the reversal of migration 11 has recreated, unless a
-// further rollback has dropped them again.
-func printGrants(ctx context.Context, app *cli.App, db *database.DB) error {
-	if db.Dialect.Name == dialect.SQLite.Name {
-		return nil
+// printRollback prints the result of a rollback. Schema version 1 is its purpose, so that is not reported as a fault.
+func printRollback(ctx context.Context, app *cli.App, db *database.DB, grants []string) error {
+	s, err := readSchemaStatus(ctx, db)
+	if err != nil {
+		return err
+	}
+	if s.Version == nil || *s.Version != 1 {
+		_, err := printSchemaStatus(ctx, app, db)
+		return err
 	}
 
-	var grants []string
+	s.Fault = ""
+	s.Grants = grants
+	s.Migration, err = migrate.Version(ctx, db.DB, db.Dialect)
+	if err != nil {
+		return err
+	}
+
+	return app.Print(s, func(w io.Writer) {
+		output.Row(w, fmt.Sprintf("The rollback is complete. The schema version is 1, and the latest applied migration is %d.", s.Migration))
+
+		if len(s.Grants) > 0 {
+			output.Row(w, "Before you start the earlier release, grant each service's role access to the recreated tables. "+
+				"Without it, that release ignores pauses and misreports canceled messages.")
+		}
+		for _, grant := range s.Grants {
+			output.Row(w, grant)
+		}
+
+		if len(s.MissingIndexes) > 0 {
+			output.Row(w, "Before the next upgrade, these statements can build the indexes that it requires:")
+		}
+		for _, statement := range s.MissingIndexes {
+			output.Row(w, statement)
+		}
+	})
+}
+
+// listGrants returns the GRANT statements for the tables that the reversal of migration 11 has recreated, unless a
+// further rollback has dropped them again.
+func listGrants(ctx context.Context, db *database.DB) (grants []string, err error) {
+	if db.Dialect.Name == dialect.SQLite.Name {
+		return nil, nil
+	}
+
 	for _, name := range catalog.SideTables(db.Dialect) {
 		table, exists, err := catalog.LocateTable(ctx, db.DB, db.Dialect, name)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if exists {
 			grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+table+" TO <role>;")
 		}
 	}
-	if len(grants) == 0 {
-		return nil
-	}
 
-	app.Notef("Before you start the earlier release, grant each service's role access to the recreated tables. " +
-		"Without it, that release ignores pauses and misreports canceled messages.")
-	for _, grant := range grants {
-		app.Notef("%s", grant)
-	}
-	return nil
+	return grants, nil
 }

@@ -46,9 +46,9 @@ An index build on a large table waits for open transactions, such as a backup. R
 continue meanwhile, except on SQLite and Galera.
 
 Migration 11 is incompatible with earlier releases, so stop their processes first. The command waits
-up to 25 seconds for their heartbeats to expire, and fails if a router or forwarder is still running.
-It cannot detect producers, webhooks or handlers that use Chain. It also fails if another session
-keeps the tables locked. After an interruption, run the command again.
+up to 25 seconds for their heartbeats to expire, and at least 6 seconds for a first heartbeat. It fails
+if a router or forwarder is still running, but cannot detect producers, webhooks or handlers that use
+Chain. It also fails if another session keeps the tables locked. After an interruption, run it again.
 
 The exit code is 1 if a migration fails, or the resulting schema is incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -133,5 +133,9 @@ func runAndAudit(ctx context.Context, app *cli.App, db *database.DB, action stri
 		app.Audit(action, fmt.Sprintf("version %d to %d", before, after), int(count))
 	}
 
+	// If the database is unreachable, "check" diagnoses the cause.
+	if err != nil && db.PingContext(ctx) == nil {
+		return database.MigrationError{Err: err}
+	}
 	return err
 }

@@ -33,8 +33,10 @@ func printCommand(app *cli.App) *cobra.Command {
 
 This command does not connect to a database. It takes the SQL dialect from --dialect or --dsn.
 
-Apply the SQL on one connection and, except on MySQL and MariaDB, in one transaction. Unlike
-"migrate up", it does not check that the processes of earlier releases have stopped.
+Apply the SQL on one connection and, except on MySQL and MariaDB, in one transaction. Stop at the
+first error: use "psql -1 -v ON_ERROR_STOP=1", "sqlite3 -bail" with BEGIN and COMMIT, or the MySQL
+client without --force. Unlike "migrate up", the SQL does not check that the processes of earlier
+releases have stopped.
 
 On PostgreSQL, the SQL of --throttle blocks writes while it builds its indexes. For a large table,
 apply only its CREATE TABLE statements, then run the statements that "migrate status" prints.`,

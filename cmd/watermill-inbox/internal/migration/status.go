@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -36,23 +33,23 @@ type schemaJSON struct {
 	Migration int64 `json:"migration,omitempty"`
 	// MissingIndexes holds the statements that build the missing indexes.
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
+	// Grants holds the GRANT statements for the tables that migrate down has recreated.
+	Grants []string `json:"grants,omitempty"`
 }
 
-// printSchemaStatus prints the schema's status and its missing indexes. compatible reports whether the schema is
-// compatible with this release. An incompatible schema is not an error, so
-// that the caller decides whether the command fails.
-func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (compatible bool, err error) {
-	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
+// readSchemaStatus returns the schema's status. An incompatible schema is not an error.
+func readSchemaStatus(ctx context.Context, db *database.DB) (s schemaJSON, err error) {
+	s = schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
 	s.Version, err = db.SchemaVersion(ctx)
 	if err != nil {
-		return false, err
+		return s, err
 	}
 
 	// The indexes can be built before an upgrade, so they are also listed for an earlier version.
 	if s.Version != nil && *s.Version <= s.Wanted {
 		s.MissingIndexes, err = migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 		if err != nil {
-			return false, err
+			return s, err
 		}
 	}
 
@@ -70,7 +67,7 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 	default:
 		problem, err := schemaProblem(ctx, db)
 		if err != nil {
-			return false, err
+			return s, err
 		}
 		s.Fault = problem
 	}
@@ -80,14 +77,30 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 		// A service's role need not have access to the migration history. The status then omits the number.
 		s.Migration, err = migrate.Version(ctx, db.DB, db.Dialect)
 		if err != nil && database.SQLState(err) != database.InsufficientPrivilege {
-			return false, err
+			return s, err
 		}
+	}
+
+	// The schema version proves migration 11, which the history omits if another tool has applied it.
+	if s.Migration > 0 {
+		s.Migration = max(s.Migration, catalog.LastOfVersionOne+1)
+	}
+
+	return s, nil
+}
+
+// printSchemaStatus prints the schema's status and its missing indexes. compatible reports whether the schema is
+// compatible with this release, so that the caller decides whether the command fails.
+func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (compatible bool, err error) {
+	s, err := readSchemaStatus(ctx, db)
+	if err != nil {
+		return false, err
 	}
 
 	historyIsEmpty := s.Current && db.HistoryIsEmpty(ctx)
 
 	return s.Current, app.Print(s, func(w io.Writer) {
-		output.Row(w, s.summary(Latest(db.Dialect)))
+		output.Row(w, s.summary(catalog.LatestMigration(db.Dialect)))
 		if historyIsEmpty {
 			output.Row(w, "The migration history is empty, as after a schema-only dump. To restore it, run: watermill-inbox migrate up")
 		}
@@ -126,13 +139,13 @@ func explainMissingVersion(ctx context.Context, db *database.DB) string {
 
 // summary describes the schema's status for the user. latest is the number of this release's last
 // migration.
-func (s schemaJSON) summary(latest int) string {
+func (s schemaJSON) summary(latest int64) string {
 	switch {
 	case !s.Current:
 		return s.Fault
-	case s.Migration > int64(latest):
+	case s.Migration > latest:
 		return "The schema was migrated by a newer release and is compatible with this release."
-	case s.Migration > 0 && s.Migration < int64(latest):
+	case s.Migration > 0 && s.Migration < latest:
 		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up",
 			s.Migration)
 
@@ -144,23 +157,10 @@ func (s schemaJSON) summary(latest int) string {
 	return fmt.Sprintf("The schema is up to date. All migrations are applied (latest: %d).", s.Migration)
 }
 
-// Latest returns the highest number among the dialect's migration files, whose names start with that number and an
-// underscore.
-func Latest(d dialect.Dialect) (latest int) {
-	// Glob fails only for a malformed pattern. A name without a number counts as 0.
-	files, _ := fs.Glob(d.Migrations, "*.sql")
-	for _, file := range files {
-		number, _, _ := strings.Cut(file, "_")
-		n, _ := strconv.Atoi(number)
-		latest = max(latest, n)
-	}
-	return latest
-}
-
 // schemaProblem describes a required table, column or index that is missing, or returns "" if there is
 // none. It ignores missing privileges, so a role that can read only the schema version still gets a status.
 func schemaProblem(ctx context.Context, db *database.DB) (string, error) {
-	err := schema.Check(ctx, db.Inbox.UnitOfWork(), schema.Needs{Inbox: true, Outbox: true})
+	err := schema.Check(ctx, db.Inbox.UnitOfWork(), schema.Needs{Inbox: true, Outbox: true, Access: schema.Serve})
 
 	var problems schema.Problems
 	if !errors.As(err, &problems) {

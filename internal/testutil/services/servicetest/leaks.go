@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
@@ -15,9 +16,10 @@ var verifying bool
 
 // VerifyTestMain runs a package's tests, removes the servers and templates that they share, and fails if a
 // goroutine leaks. It ignores toxiproxy's goroutines, which block indefinitely on data from a client whose
-// server has disconnected.
+// server has disconnected. It also disables the wait of migration 11 for a first heartbeat.
 func VerifyTestMain(m goleak.TestingM) {
 	verifying = true
+	testhook.FirstHeartbeatWait = 0
 
 	goleak.VerifyTestMain(sharing{m},
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
