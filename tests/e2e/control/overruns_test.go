@@ -17,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -94,14 +93,4 @@ func TestE11_OverrunsOfACrashedProcessExpire(t *testing.T) {
 		require.Equal(t, want, summaryItems(t, s, summary.LongRunning))
 		require.Equal(t, 1, outboxCount(t, s.db, "inbox_stored_overruns"))
 	})
-}
-
-func TestE11_HungHandlerIsLoggedWithoutMigration9(t *testing.T) {
-	t.Parallel()
-	d := databases.Fresh(t, "sqlite")
-	require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 8))
-	startHung(t, storesOf(d))
-	items, err := summaryConsole(t, storesOf(d)).Summary(t.Context(), nil)
-	require.NoError(t, err)
-	require.Contains(t, items, summary.Item{Kind: summary.Incomplete, Text: "Hung handlers unknown: they need migration 9 and privileges on its table"})
 }

@@ -132,8 +132,7 @@ func eventBus(t *testing.T, publisher message.Publisher) *cqrs.EventBus {
 	return bus
 }
 
-// A14: startup fails if the tables are missing or too old, also if the only handler belongs to a cqrs processor.
-// It accepts a newer schema.
+// A14: startup fails if the tables are missing, too old or too new, also if the only handler belongs to a cqrs processor.
 func TestA14_MissingTablesFailTheStart(t *testing.T) {
 	for _, d := range fixture.Databases {
 		t.Run(d.Name, func(t *testing.T) {
@@ -151,24 +150,12 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 
 			billing := cqrs.NewEventHandler("billing", func(context.Context, *OrderPlaced) error { return nil })
 			require.ErrorContains(t, start(billing), "the tables are at version 0")
-			require.ErrorContains(t, start(), "the tables are at version 0, but this release requires version 1; run the migrations")
+			require.ErrorContains(t, start(), "the tables are at version 0, but this release requires version 2")
 
 			_, err = db.Exec(`UPDATE inbox_schema SET version = 99`)
 			require.NoError(t, err)
-			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
-			require.NoError(t, err)
+			require.ErrorContains(t, start(billing), "the tables are at version 99")
 
-			ended := make(chan error, 1)
-			go func() { ended <- r.Run(t.Context()) }()
-
-			select {
-			case <-r.Running(): // as the previous release must during a rolling deployment
-			case err := <-ended:
-				require.FailNow(t, "refused on newer tables", "%v", err)
-			}
-
-			require.NoError(t, r.Close())
-			require.NoError(t, <-ended)
 			_, err = db.Exec(`DROP TABLE inbox_schema`)
 			require.NoError(t, err)
 			require.ErrorContains(t, start(), "the tables do not exist")

@@ -210,23 +210,6 @@ func TestA18_PurgeReturnsToProtectedAndLockedRows(t *testing.T) {
 	})
 }
 
-// The statements for a database without the indexes must protect the same rows.
-func TestA18_PurgeWorksWithoutIndexes(t *testing.T) {
-	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
-		for _, version := range []int64{4, 1} {
-			b := fresh()
-			kind := purgeKinds[0]
-			require.NoError(t, migrate.BackTo(t.Context(), b.db, b.dialect, version))
-			b.add(kind, 1, 9, 3*time.Hour, time.Second)
-			b.protect(1, 2)
-
-			b.drain(kind, 3)
-			require.EqualValues(t, 2, b.rows(kind))
-			require.Zero(t, b.lag(kind))
-		}
-	})
-}
-
 func TestA18_C11_PurgeLagIsThatOfTheOldestDeletableRow(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
 		for _, kind := range purgeKinds {
@@ -247,29 +230,6 @@ func TestA18_C11_PurgeLagIsThatOfTheOldestDeletableRow(t *testing.T) {
 
 			b.drain(kind, 1)
 			require.Zero(t, b.lag(kind), kind.name)
-		}
-	})
-}
-
-// Without the indexes of migration 5, the lag may ignore inbox rows that have an idempotency key.
-func TestA18_C11_PurgeLagIsALowerBoundWithoutIndexes(t *testing.T) {
-	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
-		b := fresh()
-		keyed := purgeKinds[0]
-		keyless := purgeKinds[0]
-		keyless.values = "'billing', N, NULL, AT"
-		require.NoError(t, migrate.BackTo(t.Context(), b.db, b.dialect, 4))
-		b.add(keyed, 1, 1, 50*time.Hour, 0)
-		b.protect(1, 1)
-		b.add(keyed, 2, 2, 10*time.Hour, 0)
-
-		b.add(keyless, 3, 3, 4*time.Hour, 0)
-		require.Contains(t, []time.Duration{3 * time.Hour, 9 * time.Hour}, b.lag(keyed))
-
-		for _, kind := range purgeKinds[1:] {
-			b = fresh()
-			b.add(kind, 1, 1, 4*time.Hour, 0)
-			require.Equal(t, 3*time.Hour, b.lag(kind), kind.name)
 		}
 	})
 }
