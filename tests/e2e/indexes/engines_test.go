@@ -177,7 +177,7 @@ func TestA14_FailureNamesAnUnsupportedEngine(t *testing.T) {
 			require.ErrorContains(t, err, cause)
 			require.ErrorContains(t, err, "docs/databases.md#tested-versions")
 			require.ErrorContains(t, err, original)
-			require.Equal(t, dialect.Missing, d.Classify(err), "the server's error is wrapped")
+			require.Equal(t, d.Classify(plain), d.Classify(err), "a server's error stays wrapped")
 		}
 		checkInbox := func(d dialect.Dialect) error { return inboxstore.New(readCommitted(db, d)).Check(t.Context()) }
 		checkOutbox := func(d dialect.Dialect) error { return outboxstore.New(readCommitted(db, d)).Check(t.Context()) }
