@@ -78,7 +78,11 @@ func conversionIndexesSQL(ctx context.Context, db querier, d dialect.Dialect) (s
 		}
 	}
 
-	text, _ := fs.ReadFile(d.Migrations, conversionFile) // a custom dialect may lack the file
+	text, err := fs.ReadFile(d.Migrations, conversionFile)
+	if err != nil {
+		return "", err
+	}
+
 	up, _, _ := strings.Cut(string(text), "-- +goose Down")
 	up = addKeyPattern.ReplaceAllString(up, "CREATE INDEX $1 ON $2 $3 ALGORITHM=INPLACE LOCK=NONE;")
 
