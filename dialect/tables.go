@@ -32,7 +32,6 @@ package dialect
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin, begin_keyless (mysql)
-//		inbox_erase.sql: check_privileges (postgres)
 //		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
 //		stored.sql: append (mysql), append_binary (postgres), append_one_binary (postgres), ledger (sqlite3)
@@ -49,7 +48,7 @@ package dialect
 //		find.sql: find_holder, find_message
 //		inbox.sql: begin (postgres), exists, faults (postgres, mysql), find_first, find_first_keyless (mysql), has_own_rows (postgres), has_tenant_keys, redirecting_trigger (postgres)
 //		inbox_cancel.sql: record
-//		inbox_erase.sql: check_privileges (postgres, mysql), insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
+//		inbox_erase.sql: insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
 //		inbox_forget.sql: delete_inbox, page, writers (postgres)
 //		indexes.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql)
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
@@ -65,7 +64,7 @@ package dialect
 //	inserted by
 //		dead.sql: bury
 //		edit.sql: keep_as_was
-//		inbox_erase.sql: check_privileges (postgres), insert_stripped
+//		inbox_erase.sql: insert_stripped
 //		retry.sql: behind, postpone
 //		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres)
 //	read or changed by
@@ -80,7 +79,7 @@ package dialect
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres), start
 //		find.sql: find_former_holder, find_message, find_reused, reused_queues
 //		inbox_cancel.sql: cancel, lock, reschedule, unclaim
-//		inbox_erase.sql: check_privileges (postgres, mysql), erase, insert_stripped (mysql), payload, scan_messages
+//		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
 //		inbox_forget.sql: delete_stored, lock_stored, page
 //		indexes.sql: drop_indexes (mysql), missing_indexes (mysql)
 //		lifecycle.sql: count_by_topic, count_retrying, find_copies, find_record, find_unprocessed, lock_record, relabel_record, replace_message, requeue_record, retry_leased, update_record
@@ -99,7 +98,6 @@ package dialect
 //
 //	inserted by
 //		dead.sql: fail
-//		inbox_erase.sql: check_privileges (postgres)
 //	read or changed by
 //		bulk.sql: forget_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_open
@@ -108,7 +106,7 @@ package dialect
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		inbox_cancel.sql: cancel (mysql)
-//		inbox_erase.sql: check_privileges (postgres, mysql), scan_failures
+//		inbox_erase.sql: scan_failures
 //		indexes.sql: drop_indexes (mysql), missing_indexes (mysql)
 //		lifecycle.sql: failing_for
 //		purge.sql: delete_failures, delete_related (postgres, mysql), delete_related_failures (sqlite3), oldest_failure

@@ -160,7 +160,7 @@ func TestA14_CommandLine(t *testing.T) {
 	bury(restricted.FormatDSN(), "three")
 	ok(url, "inbox", "purge", "--dead", "1h", "--yes")
 
-	cause, _ = failed(strings.Replace(url, "hunter2", "hunter3", 1), "connection")
+	cause, _ := failed(strings.Replace(url, "hunter2", "hunter3", 1), "connection")
 	require.Contains(t, cause, "the password is wrong")
 	require.NotContains(t, cause, "hunter3")
 
