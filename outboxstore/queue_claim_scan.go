@@ -38,10 +38,6 @@ type unfilteredClaim struct {
 	hasPlannerSettings bool // in the current transaction
 }
 
-// stoppedIncomplete replaces an ordering key in a statement's first column if the statement may have
-// missed rows, so that the general statement must run too.
-const stoppedIncomplete = "+"
-
 // isFilled reports whether the rows leased so far reach the row limit or the byte limit of the request.
 func (c *unfilteredClaim) isFilled() bool { return c.remaining.Limit <= 0 || c.remaining.MaxBytes <= 0 }
 
@@ -249,7 +245,7 @@ func (c *unfilteredClaim) claimDueKeys(ctx context.Context) (searchedAll bool, e
 type claimResult struct {
 	rows []Claimed
 	// stoppedAtKey is the statement's first column: the ordering key at which its scan stopped early, or
-	// stoppedIncomplete. It is empty if the statement has examined everything.
+	// "+" if it may have missed rows. It is empty if the statement has examined everything.
 	stoppedAtKey string
 	// oldestKeyedSeq is the last column: the lowest sequence number among the first unfinished rows of the
 	// scanned keys. Later scans can skip the rows below it.
@@ -323,7 +319,7 @@ func (c *unfilteredClaim) leaseMany(
 }
 
 // leaseOne runs the statement's variant for a single row. If several rows are claimable, or the variant cannot tell, it
-// leases nothing and sets stoppedAtKey to stoppedIncomplete.
+// leases nothing and sets stoppedAtKey to "+", so that the general statement runs too.
 func (c *unfilteredClaim) leaseOne(ctx context.Context, statement claimStatement) (claimResult, error) {
 	q := c.queue
 	leaseToken := rand.Text()

@@ -71,7 +71,7 @@ func Check(ctx context.Context, work *uow.UnitOfWork, needs Needs) error {
 // explainFailure wraps the error of a check that could not run.
 func explainFailure(ctx context.Context, work *uow.UnitOfWork, err error) error {
 	class := work.Class(err)
-	causeIsKnown := ctx.Err() != nil || class != dialect.Other && class != dialect.Missing
+	causeIsKnown := ctx.Err() != nil || (class != dialect.Other && class != dialect.Missing)
 	if causeIsKnown {
 		return fmt.Errorf("the tables could not be checked: %w", err)
 	}

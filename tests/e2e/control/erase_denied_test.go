@@ -134,6 +134,8 @@ func TestF5_EraseOfBothStoresIsCompleteOrChangesNothing(t *testing.T) {
 		var all []string
 		rows, err := d.Query("SELECT table_name FROM information_schema.tables WHERE table_schema = " + schema)
 		require.NoError(t, err)
+		defer rows.Close()
+
 		for rows.Next() {
 			var table string
 			require.NoError(t, rows.Scan(&table))

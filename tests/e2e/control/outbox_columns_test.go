@@ -121,7 +121,7 @@ func TestC6_OutageErrorIsStoredInTheRow(t *testing.T) {
 
 			group := found.Groups[0]
 			require.Equal(t, "no route", group.Error)
-			require.EqualValues(t, 1, group.Uncounted)
+			require.Equal(t, 1, group.Uncounted)
 			require.GreaterOrEqual(t, group.Last.Sub(group.First).Hours(), 23.0)
 		})
 	})

@@ -41,7 +41,7 @@ func (m withBuildDir) Run() int {
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 
 	buildDir = dir
 	return m.M.Run()

@@ -63,7 +63,8 @@ func TestMySQLResumesAfterEachStatement(t *testing.T) {
 				start, end := db.contents(), db.contents()
 				require.NoError(t, db.up())
 				statements, down := sections(db)
-				forward, backward := db.up, db.back
+				forward := db.up
+				backward := db.back
 
 				if section == "up" {
 					end = db.contents()
@@ -71,7 +72,8 @@ func TestMySQLResumesAfterEachStatement(t *testing.T) {
 				} else {
 					start = db.contents()
 					statements = down
-					forward, backward = db.back, db.up
+					forward = db.back
+					backward = db.up
 				}
 
 				for i, statement := range statements {
