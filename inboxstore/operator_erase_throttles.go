@@ -6,9 +6,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+// throttleGrants are the statements that let a role erase a tenant from the throttle's tables.
+const throttleGrants = "GRANT SELECT, UPDATE ON inbox_stored_throttles TO <role>; GRANT SELECT, DELETE ON inbox_stored_rates TO <role>;"
 
 // checkThrottles reports whether the database has the optional tables of package router/throttle. It fails if they
 // exist and the role cannot erase a tenant from them.
@@ -33,6 +37,10 @@ func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
 	onlyIndexesRemain := !inCatalog && db.Work().Class(err) == dialect.Missing
 	if onlyIndexesRemain {
 		return false, nil
+	}
+	if dberror.IsPermissionDenied(err) {
+		grants := db.Work().Dialect().Rewrite(throttleGrants)
+		return false, fmt.Errorf("the tables of package throttle can hold the tenant's name: %w; run for this role: %s", err, grants)
 	}
 	if err != nil {
 		return false, fmt.Errorf("the tables of package throttle can hold the tenant's name: %w", err)

@@ -60,9 +60,9 @@ func rejectNewerSchema(ctx context.Context, db *sql.DB, d dialect.Dialect) error
 		errNewerSchema, version.V, dialect.SchemaVersion)
 }
 
-var errUnconvertedTable = errors.New("migration 11 has run with other table names")
+var errSharedTable = errors.New("migration 11 has run with other table names")
 
-// rejectUnconvertedTables returns [errUnconvertedTable] if a message table of schema version 1 shares its version table
+// rejectUnconvertedTables returns [errSharedTable] if a message table of schema version 1 shares its version table
 // with tables that are converted. The history then lists migration 11, which cannot convert a single table.
 func rejectUnconvertedTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if visibleSchemaVersion(ctx, db, d).V != secondSchemaVersion {
@@ -85,7 +85,30 @@ func rejectUnconvertedTables(ctx context.Context, db *sql.DB, d dialect.Dialect)
 		if !hasNewColumn {
 			return fmt.Errorf("%w, and has left %[2]s at schema version 1; to convert it, stop its processes, choose unused names for all five tables, "+
 				"and run migrate up and migrate down --to 10 with them; then run migrate up with %[2]s in place of its unused name; "+
-				"see docs/upgrading.md#services-that-share-tables", errUnconvertedTable, table)
+				"see docs/upgrading.md#services-that-share-tables", errSharedTable, table)
+		}
+	}
+
+	return nil
+}
+
+// rejectConvertedTables returns [errSharedTable] if a message table is converted, although its version table is
+// at schema version 1. Only MySQL's migration can skip such a table, because it must be able to resume.
+func rejectConvertedTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	if d.Name == dialect.MySQL.Name || visibleSchemaVersion(ctx, db, d).V != firstSchemaVersion {
+		return nil
+	}
+
+	for _, table := range []string{d.Names().Outbox, d.Names().Stored} {
+		isConverted, err := catalog.HasColumn(ctx, db, d, table, "lease_token")
+		if err != nil {
+			return err
+		}
+
+		// Another process may have converted all tables since the version was read.
+		if isConverted && visibleSchemaVersion(ctx, db, d).V == firstSchemaVersion {
+			return fmt.Errorf("%w, and has already converted %[2]s; run migrate up with an unused table of schema version 1 in place of %[2]s; "+
+				"see docs/upgrading.md#services-that-share-tables", errSharedTable, table)
 		}
 	}
 

@@ -88,6 +88,9 @@ func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provi
 	if err := rejectUnconvertedTables(ctx, db, d); err != nil {
 		return err
 	}
+	if err := rejectConvertedTables(ctx, db, d); err != nil {
+		return err
+	}
 
 	// Even the migration lock is a write, which a standby or a service's role may not allow.
 	if isUpToDate(ctx, db, d) {
@@ -174,7 +177,7 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 			return err
 		}
 
-		if isReadOnly(err) || errors.Is(err, errProcessesRunning) || errors.Is(err, errNewerSchema) || errors.Is(err, errUnconvertedTable) {
+		if isReadOnly(err) || errors.Is(err, errProcessesRunning) || errors.Is(err, errNewerSchema) || errors.Is(err, errSharedTable) {
 			return err
 		}
 

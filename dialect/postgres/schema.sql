@@ -34,6 +34,7 @@ WITH RECURSIVE own AS MATERIALIZED (
     SELECT name, oid, replace(index, '"', '') FROM own, unnest(indexes) AS index
     UNION ALL
     SELECT p.name, i.inhrelid, p.index FROM parts AS p JOIN pg_catalog.pg_inherits AS i ON i.inhparent = p.oid
+    WHERE (SELECT relispartition FROM pg_catalog.pg_class WHERE oid = i.inhrelid)
 )
 SELECT '', 'role', quote_ident(current_user) COLLATE "default"
 UNION ALL

@@ -26,7 +26,7 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 	granted := words("Privileges")
 
 	creation := regexp.MustCompile(`(?im)^CREATE TABLE (?:IF NOT EXISTS )?(\w+)`)
-	removal := regexp.MustCompile(`(?im)^DROP TABLE ([^;]+)`)
+	removal := regexp.MustCompile(`(?im)^\s*DROP TABLE ([^;]+)`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.MySQL, dialect.SQLite} {
 		files, err := fs.Glob(d.Migrations, "*.sql")
 		require.NoError(t, err)
@@ -42,7 +42,9 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 			}
 			for _, m := range removal.FindAllStringSubmatch(up, -1) {
 				dropped := regexp.MustCompile(`\w+`).FindAllString(m[1], -1)
-				tables = slices.DeleteFunc(tables, func(table string) bool { return slices.Contains(dropped, table) })
+				tables = slices.DeleteFunc(tables, func(table string) bool {
+					return slices.Contains(dropped, table) || slices.Contains(dropped, table+"_old") // SQLite renames it first
+				})
 			}
 		}
 

@@ -152,7 +152,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 		// An accepted message replaces a row whose lease has expired. The other messages are duplicates.
 		"expired": {
 			table:   "inbox_messages",
-			columns: "consumer, message_id, state, lease_token, lease_until",
+			columns: "consumer, message_id, state, receipt, lease_until",
 			values: "'c', n, CASE WHEN " + meant + " THEN 'l' ELSE 'p' END::\"char\", " +
 				"CASE WHEN " + meant + " THEN 'r' END, now() - interval '1 hour'",
 			change: func(ctx context.Context) (accepted int64, err error) {
@@ -269,6 +269,7 @@ func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 
 			_, err = db.Exec(tables + c.change)
 			require.NoError(t, err)
+			require.NoError(t, migrate.BuildIndexes(t.Context(), db.DB, dialect.Postgres), "a replaced table lacks the required indexes")
 
 			err = inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres)).Check(t.Context())
 			if c.wantError == "" {

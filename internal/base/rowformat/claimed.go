@@ -4,6 +4,5 @@ package rowformat
 // recorded. While the suffix is there, no handler has seen the message, so an operator can still cancel or
 // reschedule it by ending the lease. The subscriber notices that when it tries to record the start.
 //
-// Earlier releases start a delivery without checking the lease again, so their leases must not be ended that way.
-// Those leases lack the suffix, so they count as started.
+// A lease without the suffix counts as started.
 const ClaimedSuffix = " (claimed)"

@@ -25,7 +25,7 @@ const (
 
 	// channelName and the payload format are shared with other releases, so they must not change. A
 	// payload is a space-separated list of queue tokens. An empty payload means all queues. Receivers
-	// ignore unknown tokens, so earlier releases ignore the reports of a [Standby].
+	// ignore unknown tokens.
 	channelName = "watermill_inbox"
 
 	statementTimeout = 5 * time.Second

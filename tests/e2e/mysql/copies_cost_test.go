@@ -10,6 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -36,7 +38,9 @@ func TestB11_CopiesAreFoundWithoutReadingOtherMessages(t *testing.T) {
 		return err
 	})
 
-	reader{db}.atMost(t, 1000, "erase", func() error {
+	// The check of the privileges reads the catalog, whose size does not depend on the messages.
+	catalog := reader{db}.measure(t, "check", func() error { return schema.CheckErasure(t.Context(), store.UnitOfWork(), storage.Inbox) })
+	reader{db}.atMost(t, catalog+1000, "erase", func() error {
 		_, err := store.Erase(t.Context(), inbox.Erasure{MessageID: "7"})
 		return err
 	})

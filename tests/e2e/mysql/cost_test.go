@@ -78,13 +78,19 @@ func (r reader) total(t *testing.T) (n int) {
 // atMost runs an operation and checks that it reads at most the given number of rows.
 func (r reader) atMost(t *testing.T, rows int, name string, operation func() error) {
 	t.Helper()
+	require.LessOrEqual(t, r.measure(t, name, operation), rows, name)
+}
+
+// measure runs an operation, and returns the number of rows that it reads.
+func (r reader) measure(t *testing.T, name string, operation func() error) int {
+	t.Helper()
 	before := r.total(t)
 	began := time.Now()
 	require.NoError(t, operation(), name)
 	took := time.Since(began)
 	read := r.total(t) - before
 	t.Logf("%-28s reads %6d rows in %s", name, read, took.Round(100*time.Microsecond))
-	require.LessOrEqual(t, read, rows, name)
+	return read
 }
 
 // statement runs a statement, which may read so many rows, and returns the given column of its result.
@@ -106,7 +112,7 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 
 			for result.Next() {
 				var value sql.NullString
-				dest := make([]any, resultColumns[name]+strings.Count(queries[name], "AS lease_expired"))
+				dest := make([]any, resultColumns[name])
 				for i := range dest {
 					dest[i] = new(any)
 				}
@@ -130,8 +136,8 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 }
 
 var resultColumns = map[string]int{
-	"claim_bounded": 16, "claim_due_keys": 16, "claim_topics_indexed": 16, "claimable_keys_indexed": 1,
-	"inbox_open_indexed": 9, "outbox_open_indexed": 9, "inbox_failed": 9, "inbox_handled": 9,
+	"claim_bounded": 17, "claim_due_keys": 17, "claim_topics": 17, "claimable_keys": 1,
+	"inbox_open": 10, "outbox_open": 10, "inbox_failed": 10, "inbox_handled": 10,
 }
 
 // backlogs returns a database whose statistics were taken on empty tables. Each queue has 3,000
@@ -179,8 +185,8 @@ func TestC3_C7_ClaimsReadFewRowsBesideBacklogs(t *testing.T) {
 
 	execute(t, r.db, `UPDATE outbox_messages SET topic = 'paused' WHERE seq <= 3000`)
 	filter := fmt.Sprintf(`{"regexp": "^%X$"}`, "orders")
-	require.Equal(t, []string{"z"}, r.statement(t, 500, "outbox.sql claimable_keys_indexed", 0, filter, "", 20))
-	require.Equal(t, []string{"6001"}, r.statement(t, 500, "outbox.sql claim_topics_indexed", 1, claim(`["7A"]`, filter)...))
+	require.Equal(t, []string{"z"}, r.statement(t, 500, "outbox.sql claimable_keys", 0, filter, "", 20))
+	require.Equal(t, []string{"6001"}, r.statement(t, 500, "outbox.sql claim_topics", 1, claim(`["7A"]`, filter)...))
 }
 
 // A cursor must limit the index range even if many rows have its time.
@@ -192,8 +198,8 @@ func TestE1_ListsResumeAmongEqualTimes(t *testing.T) {
 		fmt.Sprintf(`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, last_failed_at) SELECT 'mail', i, '', 1, '', %d FROM %s`, now, numbers(3000)))
 
 	// The last row of a page is repeated as the next cursor.
-	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql inbox_open_indexed", 0, "accepted", "", "", "", false, 1, 5000, 2, ""))
-	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql outbox_open_indexed", 0, "pending", "", "", "", false, 1, 5000, 2, ""))
+	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql inbox_open", 0, "accepted", "", "", "", false, 1, 5000, 2, ""))
+	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql outbox_open", 0, "pending", "", "", "", false, 1, 5000, 2, ""))
 	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_failed", 3, "", "", "", 0, now, "mail", "2", 2))
 	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_handled", 3, "", now, "audit", "2", 2))
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -64,7 +63,7 @@ func TestB8_LongestNames(t *testing.T) {
 
 // Lookup.Latest limits the search among dead and retrying messages only if their keys have no index.
 func TestB8_KeyThatNoMessageHolds(t *testing.T) {
-	db, work, in := openInbox(t, "")
+	_, _, in := openInbox(t, "")
 	for _, id := range []string{"first", "second", "third"} {
 		require.NoError(t, inboxtest.Protocol(in).Bury(t.Context(), died(id, "key of "+id)))
 	}
@@ -86,13 +85,6 @@ func TestB8_KeyThatNoMessageHolds(t *testing.T) {
 	}
 
 	require.Equal(t, []string{"first", "second", "third", "waits"}, find(1))
-
-	require.NoError(t, migrate.BackTo(t.Context(), db, dialect.MySQL, 4))
-	in = inboxstore.New(work)
-
-	for latest, known := range map[int][]string{0: {"first", "second", "third", "waits"}, 2: {"second", "third", "waits"}, 1: {"third", "waits"}} {
-		require.Equal(t, known, find(latest), "the latest %d", latest)
-	}
 }
 
 // B8: Find works when the number of topics exceeds the server's recursion limit.

@@ -148,8 +148,8 @@ func TestA15_TakeoverCancelsStoredHandler(t *testing.T) {
 				a.cfg.Accepted.MaxRetry = 10 * time.Millisecond
 				ctx := a.startLeased(func() { a.storeAs(kind, msg("a")) }, nil)
 
-				for _, table := range []string{"inbox_stored", "inbox_messages"} {
-					_, err := a.db.Exec("UPDATE " + table + " SET lease_token = 'other' WHERE lease_token IS NOT NULL")
+				for table, token := range map[string]string{"inbox_stored": "lease_token", "inbox_messages": "receipt"} {
+					_, err := a.db.Exec("UPDATE " + table + " SET " + token + " = 'other' WHERE " + token + " IS NOT NULL")
 					require.NoError(t, err)
 				}
 

@@ -168,6 +168,28 @@ func TestSecondOutboxUnderOneVersionTable(t *testing.T) {
 	})
 }
 
+func TestSharedOutboxIsConvertedOnce(t *testing.T) {
+	for name, open := range map[string]func(*testing.T) *database{"sqlite": newSQLite, "postgres": newPostgres} {
+		t.Run(name, func(t *testing.T) {
+			db := open(t)
+			db.createVersionOne()
+			db.withNames(otherNames).createVersionOne()
+			sharing := otherNames
+			sharing.Outbox = ""
+			second := db.withNames(sharing)
+
+			require.NoError(t, db.up())
+			require.ErrorContains(t, second.up(), "has already converted outbox_messages")
+
+			// This is the step that the error gives.
+			require.NoError(t, db.withNames(otherNames).up())
+
+			require.NoError(t, second.up())
+			second.requireVersion(2)
+		})
+	}
+}
+
 func TestSharedInboxOnMySQL(t *testing.T) {
 	db := newMySQL(t)
 	db.createVersionOne()
