@@ -106,6 +106,7 @@ func TestF5_EraseChangesNothingIfATableIsDenied(t *testing.T) {
 
 				_, err := role.erase(inbox.Erasure{Tenant: f.tenant})
 				require.ErrorContains(t, err, tables[0], privileges)
+				require.ErrorContains(t, err, "GRANT ")
 				require.ElementsMatch(t, before, f.dumpAll(), "%s on %s", privileges, tables)
 			}
 

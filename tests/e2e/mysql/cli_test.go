@@ -60,14 +60,19 @@ func TestA14_CommandLine(t *testing.T) {
 		require.Error(t, err)
 		var r report
 		require.NoError(t, json.Unmarshal([]byte(stdout), &r), stdout)
-		last := r.Findings[len(r.Findings)-1]
-		require.Equal(t, check, last.Check, stdout)
-		return last.Cause, last.Remedy
+		for _, f := range r.Findings {
+			if f.Check == check && f.Cause != "" {
+				return f.Cause, f.Remedy
+			}
+		}
+
+		require.FailNow(t, "no problem with "+check, stdout)
+		return "", ""
 	}
 
 	failed(dsn, "schema version")
 	ok(dsn, "migrate", "up")
-	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 10)")
+	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 11)")
 	require.NotContains(t, ok(dsn, "check"), "WARN")
 
 	ok(dsn+"?sql_safe_updates=1", "check")
@@ -168,7 +173,8 @@ func TestA14_CommandLine(t *testing.T) {
 	require.Contains(t, cause, "the database does not exist")
 
 	ok(dsn, "migrate", "down", "--to", "2", "--yes")
-	require.Contains(t, ok(dsn, "check"), "migration 3 is not applied")
+	cause, _ = failed(dsn, "schema version")
+	require.Contains(t, cause, "the tables are at version 1")
 
 	ok(dsn, "migrate", "down", "--all", "--yes")
 }

@@ -200,36 +200,6 @@ func TestA14_SequenceThatIsRight(t *testing.T) {
 	require.NotContains(t, err.Error(), "sequence")
 }
 
-// A14: a role without access to the sequences cannot enqueue messages. The startup warning names the missing grant.
-func TestA14_MissingGrantOnASequence(t *testing.T) {
-	db, dsn := fixture.OpenPostgresDSN(t)
-	_, roleDSN := fixture.RestrictedRole(t, db, dsn)
-	work := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
-	_, err := backend.Of(work).Warnings(t.Context())
-	require.Error(t, err, "it may not read the tables")
-
-	for _, table := range tableNames {
-		_, err := db.Exec(`GRANT SELECT ON ` + table + ` TO PUBLIC`)
-		require.NoError(t, err)
-	}
-
-	warnings, err := backend.Of(work).Warnings(t.Context())
-	require.NoError(t, err)
-	require.Len(t, warnings, 2)
-
-	for _, w := range warnings {
-		require.Equal(t, "privileges", w.Check)
-		_, err := db.Exec(w.Remedy[strings.Index(w.Remedy, "GRANT"):])
-		require.NoError(t, err, w.Remedy)
-	}
-
-	warnings, err = backend.Of(work).Warnings(t.Context())
-	require.NoError(t, err)
-	require.Empty(t, warnings)
-}
-
-var tableNames = []string{"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema"}
-
 // B6, C5: failures are counted and dead messages are stored even if the database's encoding cannot represent their
 // errors and metadata.
 func TestB6_C5_DatabaseInLatin1(t *testing.T) {

@@ -156,11 +156,10 @@ func (d database) claimStatement(t *testing.T, table, variant string) statement 
 	s := statement{name: fileOf[table] + variant}
 	s.text = d.text(t, s.name)
 	s.params = "owner token duration limit perKey afterKey keysPerScan earliestDue reclaimsExpired byteLimit"
-	s.columns = 16
+	s.columns = 17 // the last is lease_expired in the inbox, and unclassified in the outbox
 
 	if table == stored {
 		s.params += " queue topic"
-		s.columns++ // lease_expired
 	}
 
 	if d.Engine == "postgres" {

@@ -47,7 +47,7 @@ var signatures = map[string]signature{
 	"lifecycle.retry_leased":  {params: "consumer id seq token", columns: 1},
 	"lifecycle.update_record": {params: "seq queue state tenant key metadata error failures delay"},
 
-	"outbox.claim_marked_one": {params: "owner token duration earliestDue mark", columns: 17},
+	"outbox.claim_marked_one": {params: "owner token duration earliestDue mark", columns: 18},
 	"outbox.complete_claims":  {params: "leases", columns: 1},
 	"outbox.reject":           {params: "leases", columns: 1},
 	"outbox.release":          {params: "leases", columns: 1},

@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
+// previousMigration is the latest migration of the release that -before names. That release must have the same schema
+// version, because no other can share the tables.
+const previousMigration = 11
+
 // roll performs a rolling deployment and a rollback instead of injecting random faults. t.before is this program built
 // from an earlier release. Each replaced process is killed without a graceful shutdown.
 func (t trial) roll(ctx context.Context, place *site) error {
@@ -30,8 +34,7 @@ func (t trial) roll(ctx context.Context, place *site) error {
 		{"half of the processes are new", func() error { return t.handOver(ctx, place, os.Args[0], 1) }},
 		{"all of them are", func() error { return t.handOver(ctx, place, os.Args[0], 0) }},
 		{"back to the release before", func() error { return t.handOver(ctx, place, t.before, 0, 1) }},
-		{"its tables, too", func() error { return migrate.BackTo(ctx, place.db, dialect.Postgres, 1) }},
-		{"new processes on old tables", func() error { return t.handOver(ctx, place, os.Args[0], 0, 1) }},
+		{"its tables, too", func() error { return migrate.BackTo(ctx, place.db, dialect.Postgres, previousMigration) }},
 	} {
 		_, _ = fmt.Fprintln(t.out, "faults:", step.what)
 		if err := step.do(); err != nil {

@@ -78,7 +78,7 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 
 	work := func() ([]violation, error) { return t.disturb(ctx, place, count) }
 	if t.before != "" {
-		if err := errors.Join(place.run(t.before, 0, 1), migrate.BackTo(ctx, place.db, dialect.Postgres, 1)); err != nil {
+		if err := errors.Join(place.run(t.before, 0, 1), migrate.BackTo(ctx, place.db, dialect.Postgres, previousMigration)); err != nil {
 			return nil, err
 		}
 		work = func() ([]violation, error) { return nil, t.roll(ctx, place) }
