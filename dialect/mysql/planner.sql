@@ -2,7 +2,7 @@
 
 -- Ends a query for the usable indexes of the table {1}, with one row per index.
 -- part: indexes_of
-{index_columns {1}} AND seq_in_index = 1 /*!80000 AND is_visible = 'YES' *//*M! AND ignored = 'NO' */
+{index_columns {1}} AND seq_in_index = 1 /*!80000 AND CAST(is_visible AS BINARY) = 'YES' *//*M! AND ignored = 'NO' */
 
 -- Replaces the keyword of the outermost SELECT in a step that has a long recursion. MySQL would
 -- otherwise return an error after 1,000 iterations.

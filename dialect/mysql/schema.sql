@@ -37,7 +37,7 @@ FROM (SELECT {bare_name inbox_stored} AS tab, {bare_name inbox_stored_time} AS n
       UNION ALL SELECT {bare_name outbox_messages}, {bare_name outbox_messages_finished}
       UNION ALL SELECT {bare_name outbox_messages}, {bare_name outbox_messages_outage}) AS w
 LEFT JOIN (SELECT DISTINCT CAST(index_name AS BINARY) AS name FROM information_schema.statistics
-           WHERE {own_tables} /*!80000 AND is_visible = 'YES' *//*M! AND ignored = 'NO' */) AS i ON i.name = CAST(w.name AS BINARY)
+           WHERE {own_tables} /*!80000 AND CAST(is_visible AS BINARY) = 'YES' *//*M! AND ignored = 'NO' */) AS i ON i.name = CAST(w.name AS BINARY)
 WHERE i.name IS NULL;
 
 -- Whether a row of information_schema belongs to one of the library's tables.

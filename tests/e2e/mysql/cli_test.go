@@ -137,7 +137,7 @@ func TestA14_CommandLine(t *testing.T) {
 
 	ok(dsn, "migrate", "throttle")
 	for _, table := range []string{"inbox_stored_throttles", "inbox_stored_rates"} {
-		grant := "GRANT SELECT, INSERT, UPDATE, DELETE ON `" + cfg.DBName + "`.`" + table + "` TO "
+		grant := "GRANT INSERT, UPDATE, DELETE ON `" + cfg.DBName + "`.`" + table + "` TO " // the user can read every table
 		require.Contains(t, ok(url, "check"), grant)
 		exec(grant + user)
 	}

@@ -73,10 +73,16 @@ func testRoundTrip(t *testing.T, db *database, newSchema []string) {
 	assertSameLines(t, facts, readFacts(t, newRelease, db), "the facts after down and up")
 }
 
-// dumpsOf returns the engine's dumps of schema version 1, relative to dumpDir.
+// dumpsOf returns the engine's dumps of schema version 1, relative to dumpDir. Unless WATERMILL_INBOX_FULL is set, it
+// returns only those of the last release on the two servers, where a round trip is slow.
 func dumpsOf(t *testing.T, engine string) (dumps []string) {
+	dir := oldCommit
+	if engine == "sqlite" || os.Getenv("WATERMILL_INBOX_FULL") != "" {
+		dir = "."
+	}
+
 	files := os.DirFS(dumpDir)
-	err := fs.WalkDir(files, ".", func(path string, _ fs.DirEntry, err error) error {
+	err := fs.WalkDir(files, dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
