@@ -159,7 +159,8 @@ func TestA14_CommandLine(t *testing.T) {
 	require.Contains(t, ok(url, "erase", "--id", "two", "--yes"), "inbox: erased 1 message")
 
 	exec("REVOKE INSERT ON inbox_schema_pauses FROM " + user)
-	require.Regexp(t, "(?s)lacks INSERT on inbox_schema_pauses;.*GRANT SELECT, INSERT, UPDATE, DELETE ON `inbox_schema_pauses`", ok(url, "check"))
+	_, remedy = failed(url, "privileges")
+	require.Contains(t, remedy, "GRANT INSERT ON `"+cfg.DBName+"`.`inbox_schema_pauses`")
 
 	ok(url+"?loc=Europe/Berlin&time_zone='%2B02:00'", "stats")
 	bury(restricted.FormatDSN(), "three")
