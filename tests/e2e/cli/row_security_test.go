@@ -11,7 +11,7 @@ import (
 
 func TestA14_CLIReportsRowSecurity(t *testing.T) {
 	t.Parallel()
-	const cause, remedy = "so rows may be hidden", "ALTER TABLE public.outbox_messages DISABLE ROW LEVEL SECURITY;"
+	const cause, remedy = "so rows may be hidden", "ALTER TABLE public.inbox_stored DISABLE ROW LEVEL SECURITY;"
 	db, dsn := fixture.OpenPostgresDSN(t)
 	fixture.IsolateTenants(t, db, `current_setting('app.tenant', true)`)
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")

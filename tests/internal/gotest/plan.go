@@ -38,7 +38,6 @@ var (
 	extendedTests = map[string][]string{
 		"console":           {"TestE9_OpenPageCostsLittle"},
 		"examples/checkout": {"TestRandomInterleavingsKeepMoneyAndStockConsistent"},
-		"migrate":           {"TestD3_OneStepUpAndBackUnderLoad"},
 		"tests/e2e/control": {"TestF5_ErasureOfCopiesMatchesModel"},
 		"tests/e2e/outbox":  {"TestC3_CompletionKeepsNoTableScan", "TestC6_OutageUnderLoad"},
 		"tests/storetest": {
