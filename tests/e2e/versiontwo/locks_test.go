@@ -33,7 +33,7 @@ func TestBlockingSessionIsNamed(t *testing.T) {
 			_, err = blocker.Exec(`UPDATE outbox_messages SET attempt = 9 WHERE seq = 4`)
 			require.NoError(t, err)
 
-			// Writers get through between the attempts.
+			// Between two attempts the migration holds no lock, so other sessions can write.
 			write := onStep("Retrying", func() { db.exec(`UPDATE outbox_messages SET attempt = 4 WHERE seq = 5`) })
 			owner := connect(t, db.dialect, db.driver, db.dsn+c.timeout)
 			err = migrate.UpWithProgress(t.Context(), owner.DB, db.dialect, write)
