@@ -106,7 +106,7 @@ func isTableNameSuffix(s string) bool {
 // name. Such names are qualified with the schema, unlike index and constraint names. Some exist only in migrations.
 var auxiliarySuffixes = []string{
 	"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules", "_recurring", "_routers", "_unclassified",
-	"_reports", "_errors", "_expiries", "_overruns", "_pause_ends", "_throttles", "_rates", "_valid",
+	"_reports", "_errors", "_expiries", "_overruns", "_pause_ends", "_throttles", "_rates", "_valid", "_consumers",
 }
 
 // Rewrite replaces the default table names in sql with the configured names, in double quotes.

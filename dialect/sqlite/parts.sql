@@ -39,6 +39,14 @@ CASE WHEN {is_retry_queue {1}} THEN substr({1}, 1, length({1}) - 25) ELSE {retry
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
 
+-- Whether the inbox row m and the row {1} of inbox_stored, which have the same ID, are one message. It repeats the rule
+-- of package knownid. A stored row without a digest still has its payload, so it matches only if m has no digest either.
+-- part: same_message
+((m.idempotency_key = {1}.idempotency_key AND m.tenant_id = {1}.tenant_id)
+ OR ((m.digest IS NULL OR m.digest = {1}.digest)
+     AND (m.idempotency_key <> {1}.idempotency_key) IS NOT TRUE
+     AND (m.tenant_id = '' OR {1}.tenant_id = '' OR m.tenant_id = {1}.tenant_id))) IS TRUE
+
 -- The part of the consumer name {1} after its last slash. For both "handler" and "service/handler",
 -- the result is "handler".
 -- part: last_segment

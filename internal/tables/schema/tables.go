@@ -64,14 +64,15 @@ func (n Needs) tables(d dialect.Dialect) (tables []table) {
 	add(names.Version, readOnly, "version")
 
 	if n.Inbox {
-		add(names.Inbox, onMessages, "consumer message_id tenant_id idempotency_key state recorded_at receipt lease_until", onMySQL("owner"))
-		add(names.Stored, onMessages, queueColumns, "consumer stripped expired_leases first_expired_at last_expired_at", onMySQL("lane"))
-		add(names.Failures, onMessages, "consumer message_id topic attempts last_error first_failed_at last_failed_at")
+		add(names.Inbox, onMessages, "consumer message_id tenant_id idempotency_key state recorded_at receipt lease_until digest", onMySQL("owner"))
+		add(names.Stored, onMessages, queueColumns, "consumer stripped expired_leases first_expired_at last_expired_at digest must_run", onMySQL("lane"))
+		add(names.Failures, onMessages, "consumer message_id topic attempts last_error first_failed_at last_failed_at must_run")
 		if needsHelperTables {
 			add(names.Stored+"_numbers", onMessages, "id")
 		}
 		if n.Access != Read {
 			add(names.Stored+"_overruns", readWrite, "id consumer seq started_at seen_at")
+			add(names.Version+"_consumers", readWrite, "consumer topic program router_name at_start retention seen_at")
 		}
 	}
 
