@@ -20,6 +20,9 @@ type Key struct {
 	IdempotencyKey string
 	// Tenant is the scope of IdempotencyKey. The empty string is a tenant like any other.
 	Tenant string
+	// Digest is a hash of the message's ID and content, which tells a duplicate from a different
+	// message with the same ID. The library sets it. A Digest of 0 matches any content.
+	Digest int64
 	// Claim is the inbox subscriber's lease on a message that Accept stored for later handling. The
 	// store marks that message as processed only while the subscriber holds the lease. Claim is nil
 	// for a message from a broker, including its delayed retries.

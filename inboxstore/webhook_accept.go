@@ -40,8 +40,7 @@ func (h *webhook) accept(w http.ResponseWriter, request webhookRequest, events [
 	}
 
 	for i, e := range envelopes {
-		// firsts is indexed by the ID alone, which several consumers share.
-		if first := firsts.Of(e.Message.UUID); first.DeadSeq == results[i].Seq {
+		if first := firsts.Of(envelopeKey(e.Consumer, e.Envelope)); first.DeadSeq == results[i].Seq {
 			ident.LogIfCompensated(h.cfg.Logger, envelopeKey(e.Consumer, e.Envelope), first)
 		}
 	}

@@ -117,10 +117,11 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	for _, consumer := range []string{"audit", "billing"} {
 		testutil.EventuallyNoError(t, "the processed inbox row of "+consumer, func() error {
 			firsts := new(delivery.Firsts)
-			seen, err := storeapi.InboxOf(store).Seen(t.Context(), inbox.Key{Consumer: consumer, MessageID: "m"}, firsts)
+			key := inbox.Key{Consumer: consumer, MessageID: "m"}
+			seen, err := storeapi.InboxOf(store).Seen(t.Context(), key, firsts)
 			require.NoError(t, err)
 
-			if onlyAccepted := firsts.Of("m").Accepted; !seen || onlyAccepted {
+			if onlyAccepted := firsts.Of(key).Accepted; !seen || onlyAccepted {
 				return fmt.Errorf("seen: %t, only accepted: %t", seen, onlyAccepted)
 			}
 			return nil

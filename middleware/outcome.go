@@ -36,7 +36,7 @@ func reportDuplicate(
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
 	}
 
-	first := firsts.Of(key.MessageID)
+	first := firsts.Of(key)
 	if identity.LogIfCompensated(logger, key, first) {
 		delivery.OfMessage(msg).SetSkippedAsCompensated(true)
 		return

@@ -384,8 +384,9 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 		t.Helper()
 		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) (err error) {
 			ctx, firsts := delivery.WithFirsts(ctx)
-			outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: id, IdempotencyKey: key})
-			first = firsts.Of(id)
+			delivered := inbox.Key{Consumer: consumer, MessageID: id, IdempotencyKey: key}
+			outcome, err = store.TryBegin(ctx, delivered)
+			first = firsts.Of(delivered)
 			return err
 		}))
 		return outcome, first
@@ -415,15 +416,12 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 			require.Equal(t, repeat.want, first)
 
 			firsts := new(delivery.Firsts)
-			seen, err := storeapi.InboxOf(store).Seen(t.Context(), inbox.Key{
-				Consumer:       consumer,
-				MessageID:      repeat.id,
-				IdempotencyKey: repeat.key,
-			}, firsts)
+			key := inbox.Key{Consumer: consumer, MessageID: repeat.id, IdempotencyKey: repeat.key}
+			seen, err := storeapi.InboxOf(store).Seen(t.Context(), key, firsts)
 			require.NoError(t, err)
 
 			if seen { // some drivers cannot read outside a transaction
-				require.Equal(t, repeat.want, firsts.Of(repeat.id))
+				require.Equal(t, repeat.want, firsts.Of(key))
 			}
 		}
 	})
@@ -451,11 +449,11 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			firsts := new(delivery.Firsts)
 			_, err := storeapi.InboxOf(store).TryBeginBatch(ctx, keys, delivery.BeginOptions{Firsts: firsts})
-			for _, b := range batch {
+			for i, b := range batch {
 				require.Equal(t, delivery.First{
 					MessageID: b.want,
 					Accepted:  b.want == "accepted",
-				}, firsts.Of(b.key.MessageID), b.key.MessageID)
+				}, firsts.Of(keys[i]), b.key.MessageID)
 			}
 			return err
 		}))

@@ -17,26 +17,31 @@ type First struct {
 	// DeadSeq is the row number of the original's dead letter, if the original is dead and its dead
 	// hook has committed. Otherwise it is 0.
 	DeadSeq int64
+	// Conflict reports that the original has the delivery's ID, but is a different message; see knownid.Judge. The
+	// delivery must not run, and must not be dropped either.
+	Conflict bool
 }
 
-// Firsts collects the original message for each duplicate that a store detects, for example to log its ID.
+// Firsts collects the original message for each duplicate or conflict that a store detects.
 type Firsts struct {
-	mu          sync.Mutex // a wrapper may call several stores concurrently
-	byMessageID map[string]First
+	mu    sync.Mutex // a wrapper may call several stores concurrently
+	byKey map[inbox.Key]First
 }
 
-// Of returns the original of which the message with the given ID is a duplicate. It returns the zero value if f is
-// nil, or if no store has recorded an original for that ID.
-func (f *Firsts) Of(messageID string) First {
+// Of returns the original that a store has recorded for key. It returns the zero value if f is nil, or if there is none.
+//
+// The whole key selects the original, because a batch can hold different messages with one ID.
+func (f *Firsts) Of(key inbox.Key) First {
 	if f == nil {
 		return First{}
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.byMessageID[messageID]
+	return f.byKey[withoutClaim(key)]
 }
 
-// Add records that the delivery identified by key is a duplicate of first. It does nothing if f is nil.
+// Add records that first is the original of the delivery with key. It does nothing if f is nil.
 func (f *Firsts) Add(key inbox.Key, first First) {
 	if f == nil {
 		return
@@ -45,9 +50,9 @@ func (f *Firsts) Add(key inbox.Key, first First) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if f.byMessageID == nil {
-		f.byMessageID = map[string]First{}
+	if f.byKey == nil {
+		f.byKey = map[inbox.Key]First{}
 	}
 
-	f.byMessageID[key.MessageID] = first
+	f.byKey[withoutClaim(key)] = first
 }

@@ -15,7 +15,7 @@ import (
 // Stored describes the row from which the inbox delivers a message.
 type Stored struct {
 	rowformat.Origin
-	Key         inbox.Key
+	Key         inbox.Key // has the row's digest
 	Topic       string
 	OrderingKey string
 	// Claim is the store's lease on the row.
@@ -31,6 +31,8 @@ type Stored struct {
 	OnlyWaited func() (bool, error)
 	// HasFailed is set if the message has spent an attempt since it was stored or replayed.
 	HasFailed bool
+	// MustRun is set if the message has failed in its handler, or has been dead. It must then not be dropped as ignored.
+	MustRun bool
 	// ExpiredLeases is how often the message's lease has expired during a delivery, which suggests that the message
 	// crashes the process. To save a query, the subscriber can leave it 0 for a count below [MinExpiredLeases].
 	ExpiredLeases int
