@@ -111,10 +111,11 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	msg.Payload = decoded.Payload
 	msg.Metadata = decoded.Metadata
 
-	// The check for a reused message ID compares DecodedPayload instead of the undecoded payload of the row. It is a
-	// copy, because a middleware can modify msg.Payload. It is not nil even for an empty payload, because nil means
-	// that nothing was decoded.
+	// The message's digest covers the decoded content instead of the undecoded row. These are copies, because a
+	// middleware can modify msg. DecodedPayload is not nil even for an empty payload, because nil means that nothing
+	// was decoded.
 	stored.DecodedPayload = append([]byte{}, decoded.Payload...)
+	stored.DecodedMetadata = maps.Clone(decoded.Metadata)
 
 	// The row's ID was generated, so the message must now be deduplicated by its decoded ID, and it has not passed
 	// the subscriber decorators yet. Rows written by earlier releases lack these two flags.

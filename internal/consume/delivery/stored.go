@@ -50,9 +50,10 @@ type Stored struct {
 	// DecodeErr is set if the row holds a message that the broker's marshaler still cannot decode. The router returns
 	// it as a permanent error instead of running the handler.
 	DecodeErr error
-	// DecodedPayload is the payload of a message that the row holds undecoded, once the marshaler has decoded it. The
-	// check for a reused message ID compares it instead of the row's payload.
-	DecodedPayload []byte
+	// DecodedPayload and DecodedMetadata are those of a message that the row holds undecoded, once the marshaler has
+	// decoded it. The message's digest covers them instead of the row's content.
+	DecodedPayload  []byte
+	DecodedMetadata map[string]string
 }
 
 // StoredOf returns the row from which the inbox delivers msg, or nil.

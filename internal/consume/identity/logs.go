@@ -38,3 +38,13 @@ var LogCompensatedSkipped = logline.Info{
 	Detail:  "A message with this ID or idempotency key is dead, and its dead hook has committed. Its duplicates are skipped while its dead letter exists.",
 	Remedy:  "To run the message despite its compensation, replay the dead letter by its row number.",
 }
+
+// LogIDReused is logged once per consumer.
+//
+// Effect: The unhandled message becomes a dead letter.
+var LogIDReused = logline.Risk{
+	Event:   "message_id_reused",
+	Message: "WARNING: one message ID has different payloads",
+	Detail:  "The inbox handles only one message per ID. A later message with another payload, name, tenant or idempotency key does not run.",
+	Remedy:  "Give each message a unique UUID in the producer, or set SubscriberConfig.MessageID to a function that returns a unique ID. If these messages are duplicates, as when a producer encodes each retry again, set SubscriberConfig.IdempotencyKey.",
+}
