@@ -47,6 +47,21 @@ type Intake struct {
 // nil.
 func (in *Intake) HasRow() bool { return in != nil && in.MessageID != "" }
 
+// WithoutRow returns in for a message in a "reused-" row. The intake's inbox row can belong to the other message with
+// its ID, so a replay or a death must not change it. in may be nil.
+func (in *Intake) WithoutRow() *Intake {
+	if !in.HasRow() {
+		return in
+	}
+
+	detached := *in
+	detached.MessageID = ""
+	if detached.UUID == nil { // MessageID has also served as the UUID
+		detached.UUID = []byte(in.MessageID)
+	}
+	return &detached
+}
+
 // Key returns the key of the intake's inbox row.
 func (in *Intake) Key() inbox.Key {
 	return inbox.Key{
