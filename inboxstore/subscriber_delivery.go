@@ -376,6 +376,8 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row out
 	// would lose it.
 	ackedBeforeInbox := outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().IsRecorded
 
+	isUnwanted := outcome == delivery.Filtered || outcome == delivery.Ignored
+
 	var err error
 	switch {
 	// The stages have decided to delete the message unprocessed: it has only waited and a middleware has swallowed its
@@ -389,14 +391,14 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row out
 			return errFailureStored
 		}
 
-	// A middleware has acked an accepted message without running the handler. Its inbox row is deleted, so that a later
-	// message with the same ID is not skipped.
-	case outcome == delivery.Filtered && !claim.inRetryQueue:
+	// An accepted message was acked without running the handler. Its inbox row is deleted, so that a later message with
+	// the same ID is not skipped.
+	case isUnwanted && !claim.inRetryQueue:
 		err = store.queue.removeFiltered(ctx, claim)
 
-	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
-		// The message was filtered out or is a duplicate, so it may have no inbox row that shows it
-		// as processed. Delete its failure count, or it would still be listed as retrying.
+	case isUnwanted, outcome == delivery.Duplicate:
+		// The message may have no inbox row that shows it as processed. Delete its failure count, or it would still be
+		// listed as retrying.
 		err = store.protocol.Forget(ctx, key.Consumer, key.MessageID)
 	}
 

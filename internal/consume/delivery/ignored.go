@@ -6,6 +6,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// Ignored is the [Outcome] of a message for which a cqrs processor has no handler. It is acked, and leaves no record.
+const Ignored Outcome = "ignored"
+
+// History is what the inbox has recorded about the earlier deliveries of a message.
+type History struct {
+	// MustRun is set if the message has failed in its handler, or has been dead.
+	MustRun bool
+	// HasCount is set if the message has a failure count.
+	HasCount bool
+}
+
 // ErrIgnored fails a run in which a cqrs processor has ignored a message that had failed before. The error rolls back
 // the inbox row, and shows the application's middlewares that the message is not processed. Whatever they return,
 // middleware.Attempts then marks the message as dead.

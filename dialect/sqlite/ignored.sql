@@ -1,0 +1,21 @@
+-- Statements for the messages that a cqrs processor has ignored, for SQLite. The PostgreSQL file
+-- documents their arguments and results. A SQLite statement writes only one table, so the three
+-- statements together do the work of drop_ignored.
+
+-- name: read_history
+SELECT g.key + 1, f.must_run, 'counted', '', '', NULL, NULL, NULL
+FROM json_each(?2) AS g CROSS JOIN inbox_failures AS f
+WHERE f.consumer = ?1 AND {selective f.message_id = g.value ->> 'id'}
+UNION ALL
+SELECT g.key + 1, o.must_run, o.state, o.consumer, o.tenant_id, o.digest,
+       iif(o.digest IS NULL, o.payload, NULL), iif(o.digest IS NULL, o.metadata, NULL)
+FROM (SELECT ?1 AS name UNION ALL SELECT {retry_queue ?1}) AS q CROSS JOIN json_each(?2) AS g CROSS JOIN inbox_stored AS o
+WHERE o.consumer = q.name AND {selective o.message_id = g.value ->> 'id'} AND +o.state IN ('accepted', 'leased', 'dead');
+
+-- name: delete_ignored_inbox_rows
+DELETE FROM inbox_messages
+WHERE consumer = ?1 AND {selective message_id IN (SELECT g.value ->> 'id' FROM json_each(?2) AS g)};
+
+-- name: delete_ignored_stored_rows
+DELETE FROM inbox_stored AS o
+WHERE {seq o} IN (SELECT g.value ->> 'seq' FROM json_each(?2) AS g) AND +o.consumer = ?1 AND +o.state = 'processed';
