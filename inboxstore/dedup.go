@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
@@ -107,7 +108,8 @@ const maxInsertTries = 3
 // instead. The outcome is one of:
 //   - [inbox.Fresh]: run the handler. The message counts as processed if the transaction commits.
 //   - [inbox.Duplicate]: the consumer has already processed or accepted the message, or its dead hook
-//     has compensated for it.
+//     has compensated for it. A different message with the same ID has this outcome too, and the
+//     router stores it as a dead letter.
 //   - [inbox.InFlight]: roll back, because another delivery may be handling the message or may have
 //     processed it. For example, that delivery holds a lease, or was still running when [LockWait]
 //     expired.
@@ -167,12 +169,12 @@ func (s *sqlDedup) insertOrFind(
 	opts delivery.BeginOptions,
 ) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range maxInsertTries {
-		state, firstID, err := s.insertInboxRow(ctx, key)
+		row, err := s.insertOrRead(ctx, key)
 		if err != nil {
 			return inbox.InFlight, 0, s.insertError(err)
 		}
 
-		switch {
+		switch state := row.state; {
 		case state == inboxInserted:
 			stale, err := s.undoInsertIfStale(ctx, key, opts)
 			if err != nil {
@@ -198,7 +200,7 @@ func (s *sqlDedup) insertOrFind(
 			return inbox.InFlight, 0, errOtherStore
 
 		case isProcessedOrAccepted(state):
-			opts.Firsts.Add(key, delivery.First{MessageID: firstID, Accepted: state == inboxAccepted})
+			opts.Firsts.Add(key, row.asOriginalOf(key))
 			return inbox.Duplicate, 0, nil
 		}
 
@@ -222,25 +224,32 @@ func isProcessedOrAccepted(state string) bool {
 	return state == inboxProcessed || state == inboxAccepted
 }
 
-// insertInboxRow inserts the inbox row. It returns inboxInserted, or the state and message ID of the conflicting row.
-// The state is "" if that row has been deleted since the conflict.
+// insertInboxRow returns the state and message ID of the row that insertOrRead returns.
+func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
+	row, err := s.insertOrRead(ctx, key)
+	return row.state, row.key.MessageID, err
+}
+
+// insertOrRead inserts the inbox row. It returns a row in the state inboxInserted, or the row that has prevented the
+// insert. The state is "" if that row has been deleted since.
 //
-// The insert reports a NULL state if the conflicting row has another message ID, or was committed while the insert was
-// waiting. insertInboxRow then runs a second query, which at Read Committed sees that row.
+// The insert reports the state of an existing row only if that row has the same ID, and is the same message. Otherwise,
+// or if the row was committed while the insert was waiting, a second query reads it. At Read Committed, that query
+// sees the row.
 //
 // It also reads the connection's search path, stores it in s.searchPath, and passes it to keepTablesReachable. The path
 // is cached only to save an allocation in the next call.
-func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
+func (s *sqlDedup) insertOrRead(ctx context.Context, key inbox.Key) (inboxRow, error) {
 	// The driver's interfaces move all of these to the heap, so they share one allocation.
 	call := &struct {
-		args        [5]any
+		args        [6]any
 		dest        [2]any
 		found, path sqlrows.Text
-	}{args: [5]any(s.insertArgs(key))}
+	}{args: [6]any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey), knownid.Arg(key.Digest)}}
 
 	// Scanning into a Text that already holds the same string allocates nothing. Both destinations therefore start
 	// with their likeliest values: a new message, and the search path of the previous call. If the statement returns
-	// no row, found stays invalid, and find decides.
+	// no row, found stays invalid, and findRow decides.
 	lastPath := deref(s.searchPath.Load())
 	call.found.String = inboxInserted
 	call.path.String = lastPath
@@ -248,7 +257,7 @@ func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, fi
 
 	returnedRow, err := s.db.Row(ctx, s.sql.begin.forKey(key), call.args[:], call.dest[:]...)
 	if err != nil {
-		return "", key.MessageID, err
+		return inboxRow{}, err
 	}
 
 	if returnedRow {
@@ -257,14 +266,14 @@ func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, fi
 			s.searchPath.Store(&path)
 		}
 		if err := s.keepTablesReachable(ctx, call.path.String); err != nil {
-			return "", key.MessageID, err
+			return inboxRow{}, err
 		}
 	}
 
 	if call.found.Valid {
-		return call.found.String, key.MessageID, nil
+		return inboxRow{state: call.found.String, key: key}, nil
 	}
-	return s.find(ctx, key)
+	return s.findRow(ctx, key)
 }
 
 // keepTablesReachable ensures that later statements in the transaction find the library's tables, even if the handler
@@ -274,23 +283,6 @@ func (s *sqlDedup) keepTablesReachable(ctx context.Context, path string) error {
 		return nil
 	}
 	return s.db.Work().KeepTables(ctx, path)
-}
-
-// insertArgs returns the arguments of the begin, expire and lease_left statements.
-func (s *sqlDedup) insertArgs(key inbox.Key) []any {
-	return []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
-}
-
-// find returns the state and message ID of the inbox row that has the key's ID or idempotency key. The state
-// is "" if there is no such row.
-func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
-	_, err = s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), &state, &firstID)
-	return state, firstID, err
-}
-
-// findArgs returns the arguments of the statement find_first.
-func findArgs(key inbox.Key) []any {
-	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
 // Complete does nothing, because the row that [Store.TryBegin] inserted marks the message as
@@ -348,9 +340,9 @@ func (s sqlProtocol) Seen(ctx context.Context, key inbox.Key, firsts *delivery.F
 
 // seen implements [sqlProtocol.Seen].
 func (s *sqlDedup) seen(ctx context.Context, key inbox.Key, firsts *delivery.Firsts) (bool, error) {
-	state, id, err := s.peekState(ctx, key)
+	row, err := s.peekRow(ctx, key)
 	if s.db.Work().Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
-		state, id, err = s.peekState(ctx, key)
+		row, err = s.peekRow(ctx, key)
 	}
 
 	if errors.Is(err, errors.ErrUnsupported) { // the driver cannot query without a transaction
@@ -360,18 +352,12 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key, firsts *delivery.Fir
 		return false, wrap("check for a duplicate", err)
 	}
 
-	if !isProcessedOrAccepted(state) {
+	if !isProcessedOrAccepted(row.state) {
 		return false, nil
 	}
 
-	firsts.Add(key, delivery.First{MessageID: id, Accepted: state == inboxAccepted})
+	firsts.Add(key, row.asOriginalOf(key))
 	return true, nil
-}
-
-// peekState is like find, but uses no transaction.
-func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
-	_, err = s.db.RowWithoutTx(ctx, s.sql.find.forKey(key), findArgs(key), &state, &id)
-	return state, id, err
 }
 
 // A delayed retry is stale if its delivery has lost the lease on its row. The message may have ended
@@ -438,12 +424,18 @@ func (s *sqlDedup) undoInsertIfStale(
 
 // lockUnhandled returns an error if the message is already processed or accepted, or is being
 // handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
-// concurrent deliveries of the message block until the transaction of ctx ends.
+// concurrent deliveries of the message block until the transaction of ctx ends. If a different message is processed or
+// accepted under the ID, the error is [delivery.ErrConflict].
 //
 // Callers use it before they mark a message as dead, which must not happen to a message that another delivery
 // processes.
 func (s *sqlDedup) lockUnhandled(ctx context.Context, r *record) error {
-	outcome, _, err := s.insertOrFind(ctx, r.confirmedKey(), delivery.BeginOptions{})
+	key := r.confirmedKey()
+	firsts := new(delivery.Firsts)
+	outcome, _, err := s.insertOrFind(ctx, key, delivery.BeginOptions{Firsts: firsts})
+	if firsts.Of(key).Conflict {
+		return delivery.ErrConflict
+	}
 	if err := requireFresh(outcome, err); err != nil {
 		return err
 	}

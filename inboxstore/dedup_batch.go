@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // This file inserts the inbox rows of many messages with one statement, for batch handlers and shared transactions.
 // A keyBatch goes through three steps: insertBatch finds the new messages, findConflicts reads the rows that the others
-// conflict with, and finish derives the results of the keys that repeat an earlier key of the batch.
+// conflict with, and resolveRepeats derives the results of the keys that repeat an earlier key of the batch.
 
 // MaxBatch is the maximum number of messages that one batch or shared transaction can deduplicate.
 const MaxBatch = 1000
@@ -63,7 +64,7 @@ func (s *sqlDedup) beginBatch(
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
 
-	if err := s.findConflicts(ctx, b); err != nil {
+	if err := s.findConflicts(ctx, b, b.notInserted()); err != nil {
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
 
@@ -85,6 +86,11 @@ func (s *sqlDedup) beginBatch(
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
 
+	// This lookup comes last, so that it sees only the new rows that remain.
+	if err := s.findConflicts(ctx, b, b.resolveRepeats()); err != nil {
+		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
+	}
+
 	return b.finish(opts.Firsts), nil
 }
 
@@ -94,19 +100,23 @@ type keyBatch struct {
 	keys           []inbox.Key
 	results        []inbox.Outcome  // InFlight until a statement determines the outcome
 	originals      []delivery.First // the original message of each Duplicate
-	repeats        []int            // slots of keys that duplicate an earlier key
+	repeats        []int            // slots of keys with the ID or idempotency key of an earlier key
 	rows           []keyJSON        // the remaining keys, in insertion order
 	slotByIdentity map[identity]int // the slot of each identity in rows
 }
 
-// keyJSON is the JSON form of a key in the statements of batch.sql. N is its position in keyBatch.rows, by which
-// findConflicts matches a result to its key.
+// keyJSON is the JSON form of a key in the statements of batch.sql. N is its position in the statement's array.
 type keyJSON struct {
 	N      int    `json:"n"`
 	ID     string `json:"id"`
 	Tenant string `json:"tenant"`
 	Key    any    `json:"key"` // text or null
+	Digest int64  `json:"digest,omitzero"`
 	slot   int
+}
+
+func newKeyJSON(key inbox.Key, slot int) keyJSON {
+	return keyJSON{ID: key.MessageID, Tenant: key.Tenant, Key: nullable(key.IdempotencyKey), Digest: key.Digest, slot: slot}
 }
 
 // newKeyBatch validates the keys, sets aside those that repeat an earlier key, and sorts the others into the
@@ -143,12 +153,7 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 			b.slotByIdentity[id] = i
 		}
 
-		b.rows = append(b.rows, keyJSON{
-			ID:     key.MessageID,
-			Tenant: key.Tenant,
-			Key:    nullable(key.IdempotencyKey),
-			slot:   i,
-		})
+		b.rows = append(b.rows, newKeyJSON(key, i))
 	}
 
 	slices.SortFunc(b.rows, func(x, y keyJSON) int {
@@ -204,7 +209,7 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 }
 
 // insertStatement returns the cheapest statement that inserts the rows of b and skips those that conflict. The keyless
-// statement takes only message IDs, and their number, so that it can report "all" instead of listing them.
+// statement takes only message IDs, digests and their number, so that it can report "all" instead of listing them.
 func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any) {
 	args = []any{lockTimeout(wait), b.keys[0].Consumer}
 
@@ -214,11 +219,13 @@ func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string
 	}
 
 	ids := make([]string, len(b.rows))
+	digests := make([]int64, len(b.rows))
 	for i, row := range b.rows {
 		ids[i] = row.ID
+		digests[i] = row.Digest
 	}
 
-	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids))
+	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids), sqlrun.JSON(digests))
 }
 
 // setFresh sets the results of the inserted keys to Fresh. inserted is a JSON array of their message IDs, or "all" if
@@ -247,71 +254,109 @@ func (b *keyBatch) setFresh(inserted string) error {
 	return nil
 }
 
-// findConflicts reads the existing inbox rows that prevented the insert of some keys. If such a row is processed or
-// accepted, it sets the key's result to Duplicate, and records the original in b.originals. If the row is leased, or has
-// been deleted since the insert, the key stays InFlight, and is checked again when the message is redelivered.
-func (s *sqlDedup) findConflicts(ctx context.Context, b *keyBatch) error {
-	if !slices.Contains(b.results, inbox.InFlight) {
+// notInserted returns the slots whose rows insertBatch has skipped.
+func (b *keyBatch) notInserted() (slots []int) {
+	for _, row := range b.rows {
+		if b.results[row.slot] != inbox.Fresh {
+			slots = append(slots, row.slot)
+		}
+	}
+	return slots
+}
+
+// findConflicts reads the inbox rows that have the IDs or idempotency keys of the given slots. If such a row is processed
+// or accepted, it sets the slot's result to Duplicate, and records the original in b.originals. If the row is leased or
+// missing, the slot stays InFlight, and is checked again when the message is redelivered.
+func (s *sqlDedup) findConflicts(ctx context.Context, b *keyBatch, slots []int) error {
+	if len(slots) == 0 {
 		return nil
 	}
 
-	// The keys in b.repeats are InFlight too, so the check above can pass although every row was inserted.
-	conflicting := slices.DeleteFunc(slices.Clone(b.rows), func(row keyJSON) bool { return b.results[row.slot] == inbox.Fresh })
-	if len(conflicting) == 0 {
-		return nil
+	wanted := make([]keyJSON, len(slots))
+	for n, slot := range slots {
+		wanted[n] = newKeyJSON(b.keys[slot], slot)
+		wanted[n].N = n
 	}
 
-	// The statement returns the key's position N, and the state and message ID of the conflicting row.
 	var n int
-	var state, id *string
-	return s.db.Each(ctx, "find_batch_first", []any{b.keys[0].Consumer, sqlrun.JSON(conflicting)}, func(scan sqlrun.Scan) error {
-		if err := scan(&n, &state, &id); err != nil {
+	var columns inboxRowColumns
+	dest := append([]any{&n}, columns.dest()...)
+
+	return s.db.Each(ctx, "find_batch_first", []any{b.keys[0].Consumer, sqlrun.JSON(wanted)}, func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
 			return err
 		}
 
-		slot := b.rows[n].slot
+		slot := slots[n]
+		row := columns.row()
 
 		// The Claim shows that a subscriber is delivering this very row, but the row was not fenced, because the
 		// subscriber uses another store. Reporting a duplicate would lose the message.
-		if deref(state) == inboxAccepted && b.keys[slot].Claim != nil {
+		if row.state == inboxAccepted && b.keys[slot].Claim != nil {
 			return errOtherStore
 		}
-		if isProcessedOrAccepted(deref(state)) {
+		if isProcessedOrAccepted(row.state) {
 			b.results[slot] = inbox.Duplicate
-			b.originals[slot] = delivery.First{MessageID: deref(id), Accepted: *state == inboxAccepted}
+			b.originals[slot] = row.asOriginalOf(b.keys[slot])
 		}
 
 		return nil
 	})
 }
 
-// finish returns the final results. A key that duplicates an earlier key in the batch is
-// Duplicate, or InFlight if the earlier key is InFlight.
-//
-// It also adds the original of each duplicate to firsts.
-func (b *keyBatch) finish(firsts *delivery.Firsts) []inbox.Outcome {
-	for _, i := range b.repeats {
-		b.results[i] = inbox.Duplicate
+// resolveRepeats gives each key that repeats an earlier key the result that follows from that key's. It returns the
+// slots for which no result follows, such as that of another message with the same ID. The caller looks those up.
+func (b *keyBatch) resolveRepeats() (unresolved []int) {
+	for _, slot := range b.repeats {
+		if !b.followEarlierKey(slot) {
+			unresolved = append(unresolved, slot)
+		}
+	}
+	return unresolved
+}
 
-		// The ID and the idempotency key can each match a different earlier key. If that key is Fresh, it is the
-		// original. If it is a duplicate itself, both have the same original.
-		for _, id := range identities(b.keys[i]) {
-			first, found := b.slotByIdentity[id]
-			if !found {
-				continue
-			}
+// followEarlierKey sets the result of a repeat from the earlier key that it duplicates, and reports whether it could.
+func (b *keyBatch) followEarlierKey(slot int) bool {
+	key := b.keys[slot]
 
-			switch b.results[first] {
-			case inbox.InFlight:
-				b.results[i] = inbox.InFlight
-			case inbox.Fresh:
-				b.originals[i] = delivery.First{MessageID: b.keys[first].MessageID}
-			default:
-				b.originals[i] = b.originals[first]
-			}
+	// The idempotency key comes last, and takes precedence.
+	var first int
+	for _, id := range identities(key) {
+		if earlier, found := b.slotByIdentity[id]; found {
+			first = earlier
 		}
 	}
 
+	earlier := b.keys[first]
+	if knownid.Judge(knownid.Earlier{Key: earlier}, key) != knownid.Duplicate {
+		return false
+	}
+
+	switch b.results[first] {
+	case inbox.InFlight:
+		return true
+	case inbox.Fresh:
+		b.results[slot] = inbox.Duplicate
+		b.originals[slot] = delivery.First{MessageID: earlier.MessageID}
+		return true
+	}
+
+	// The earlier key was skipped itself. Its original applies only if the two keys must compare alike with it.
+	original := b.originals[first]
+	isCopy := key.MessageID == earlier.MessageID && key.Digest == earlier.Digest &&
+		key.Tenant == earlier.Tenant && key.IdempotencyKey == earlier.IdempotencyKey
+	sharesUsedKey := key.IdempotencyKey != "" && key.IdempotencyKey == earlier.IdempotencyKey && !original.Conflict
+	if !isCopy && !sharesUsedKey {
+		return false
+	}
+
+	b.results[slot] = inbox.Duplicate
+	b.originals[slot] = original
+	return true
+}
+
+// finish returns the final results, and adds the original of each duplicate to firsts.
+func (b *keyBatch) finish(firsts *delivery.Firsts) []inbox.Outcome {
 	for i, key := range b.keys {
 		if b.results[i] == inbox.Duplicate {
 			firsts.Add(key, b.originals[i])

@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
@@ -93,7 +94,7 @@ func (s *sqlDedup) undoInsertsIfCompensated(ctx context.Context, keys []inbox.Ke
 				return nil
 			}
 
-			originals[i] = dead.AsFirst()
+			originals[i] = compensatedOriginal(dead, key)
 			_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
 			return err
 		}
@@ -103,6 +104,14 @@ func (s *sqlDedup) undoInsertsIfCompensated(ctx context.Context, keys []inbox.Ke
 	}
 
 	return originals, nil
+}
+
+// compensatedOriginal describes a compensated message to a later delivery with the given key. Unlike another dead
+// message, it keeps its ID, so other content under that ID is a conflict.
+func compensatedOriginal(dead *ident.Compensated, later inbox.Key) delivery.First {
+	first := dead.AsFirst()
+	first.Conflict = conflicts(dead.Key, later)
+	return first
 }
 
 // A hookRecord names a message for which a dead hook has committed. The zero value stands for none.
@@ -142,22 +151,23 @@ func (s *sqlDedup) readHookRecords(ctx context.Context, keys []inbox.Key) (recor
 		rows[i] = keyJSON{N: i, ID: key.MessageID, Tenant: key.Tenant, Key: nullable(key.IdempotencyKey)}
 	}
 
-	// The statement returns the key's position N, and the state and message ID of its record.
+	// The statement returns the key's position N, and the columns of its record.
 	var n int
-	var state, id *string
+	var columns inboxRowColumns
+	dest := append([]any{&n}, columns.dest()...)
 	args := []any{rowformat.DeadHookConsumer(consumer), sqlrun.JSON(rows)}
 
 	records = make([]hookRecord, len(keys))
 	err = s.db.Each(ctx, s.sql.findHookRecords, args, func(scan sqlrun.Scan) error {
-		if err := scan(&n, &state, &id); err != nil {
+		if err := scan(dest...); err != nil {
 			return err
 		}
 
 		switch {
 		case n < 0:
 			hasSnapshot = true
-		case state != nil:
-			records[n] = hookRecord{consumer: consumer, messageID: deref(id)}
+		case columns.state.Valid:
+			records[n] = hookRecord{consumer: consumer, messageID: columns.id.String}
 		}
 		return nil
 	})
@@ -187,7 +197,7 @@ func (s *sqlDedup) probeHookRecords(ctx context.Context, keys []inbox.Key) ([]ho
 		if err := s.insertBatch(ctx, b, s.lockWait); err != nil {
 			return err
 		}
-		if err := s.findConflicts(ctx, b); err != nil {
+		if err := s.findConflicts(ctx, b, b.notInserted()); err != nil {
 			return err
 		}
 		return errProbeOnly

@@ -2,12 +2,14 @@ package inboxstore
 
 import (
 	"context"
+	"database/sql"
+	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // This file reads the dead letter of a compensated message: one whose dead hook has committed, and whose dead letter
@@ -22,11 +24,11 @@ func (s *sqlDedup) findCompensated(ctx context.Context, key inbox.Key) (dead *id
 		}
 
 		// Most messages have no record, which one query without a transaction shows.
-		var state, id string
-		if err := peekRow(ctx, s.db, s.sql.find.forKey(key), findArgs(hookKeyOf(key)), &state, &id); err != nil {
+		var hook inboxRowColumns
+		if err := peekRow(ctx, s.db, s.sql.find.forKey(key), findArgs(hookKeyOf(key)), hook.dest()...); err != nil {
 			return nil, wrap("look for a committed dead hook", err)
 		}
-		if state == "" {
+		if !hook.state.Valid {
 			return nil, nil
 		}
 	}
@@ -89,75 +91,84 @@ func (s *sqlDedup) readCompensated(ctx context.Context, key inbox.Key, claim *ro
 		return nil, nil
 	}
 
-	row.decode()
-	dead.Edited = row.origin.Edited
-	dead.Key.Tenant = row.key.Tenant
-	dead.Key.IdempotencyKey = row.key.IdempotencyKey
 	return dead, nil
 }
 
-// findDeadLetter returns the dead letter of the message in hook, which key duplicates, or nil. The result lacks the
-// tenant and idempotency key.
+// findDeadLetter returns the dead letter of the message in hook, which key duplicates, or nil.
 //
 // claim is the lease under which the inbox delivers key, or nil. If an operator has replayed that row, it must run
 // although another dead letter has its idempotency key, so findDeadLetter returns nil.
 func (s *sqlDedup) findDeadLetter(ctx context.Context, key inbox.Key, hook hookRecord, claim *rowClaim) (*ident.Compensated, error) {
 	// The record can belong to another message with the same idempotency key. Both messages can be dead.
-	for _, id := range []string{key.MessageID, hook.messageID} {
-		dead, err := s.readDeadLetter(ctx, hook.consumer, id)
+	var letters []*ident.Compensated
+	for _, id := range slices.Compact([]string{key.MessageID, hook.messageID}) {
+		found, err := s.readDeadLetters(ctx, hook.consumer, id)
 		if err != nil {
 			return nil, err
 		}
-		if dead == nil {
-			continue
-		}
-
-		replayed, err := s.isReplay(ctx, claim)
-		if err != nil {
-			return nil, err
-		}
-		if replayed {
-			return nil, nil
-		}
-
-		return dead, nil
+		letters = append(letters, found...)
+	}
+	if len(letters) == 0 {
+		return nil, nil
 	}
 
-	return nil, nil
+	replayed, err := s.isReplay(ctx, claim)
+	if err != nil {
+		return nil, err
+	}
+	if replayed {
+		return nil, nil
+	}
+
+	return preferDuplicate(letters, key), nil
 }
 
-// readDeadLetter returns a dead row of the message with the given ID, or nil. The row has that ID, or one of the form
+// preferDuplicate returns the first of letters that key does not conflict with, or else the first. Several different
+// messages can be dead with one ID.
+func preferDuplicate(letters []*ident.Compensated, key inbox.Key) *ident.Compensated {
+	for _, dead := range letters {
+		if !conflicts(dead.Key, key) {
+			return dead
+		}
+	}
+	return letters[0]
+}
+
+// readDeadLetters returns the dead rows of the messages with the given ID. A row has that ID, or one of the form
 // "ID#DIGEST".
-func (s *sqlDedup) readDeadLetter(ctx context.Context, consumer, id string) (*ident.Compensated, error) {
+func (s *sqlDedup) readDeadLetters(ctx context.Context, consumer, id string) (letters []*ident.Compensated, err error) {
 	copies, err := s.facts.copyIDs(ctx, consumer, id)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, rowID := range append([]string{id}, copies...) {
-		// The ID can also have a row that is not dead; see [sqlDedup.acceptCanMissDeadRows].
-		var dead *ident.Compensated
-		err := s.db.Each(ctx, "find_unprocessed", []any{consumer, rowID}, func(scan sqlrun.Scan) error {
-			row := &ident.Compensated{Key: inbox.Key{Consumer: consumer, MessageID: id}}
-			var state, metadata string
-			if err := scan(&row.Seq, &state, &row.Payload, &metadata); err != nil {
-				return err
-			}
+		dead := &ident.Compensated{Key: inbox.Key{Consumer: consumer, MessageID: id}}
+		var metadata string
+		var idempotencyKey *string
+		var digest sql.NullInt64
 
-			if state == storedDead {
-				dead = row
-			}
-			return nil
-		})
+		found, err := s.db.Row(ctx, "find_dead_letter", []any{consumer, rowID},
+			&dead.Seq, &dead.Payload, &metadata, &dead.Key.Tenant, &idempotencyKey, &digest)
 		if err != nil {
 			return nil, err
 		}
-		if dead != nil {
-			return dead, nil
+		if !found {
+			continue
 		}
+
+		msg, origin := rowformat.Parse(consumer, rowID, dead.Payload, metadata)
+		dead.Edited = origin.Edited
+		dead.Key.IdempotencyKey = deref(idempotencyKey)
+		dead.Key.Digest = digest.Int64
+		if !digest.Valid && !origin.Edited { // an earlier release has stored the row
+			dead.Key.Digest = knownid.Digest(id, msg.Payload, msg.Metadata)
+		}
+
+		letters = append(letters, dead)
 	}
 
-	return nil, nil
+	return letters, nil
 }
 
 // isReplay reports whether claim, which may be nil, is the first delivery of a row since an operator replayed it. A

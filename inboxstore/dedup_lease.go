@@ -116,7 +116,7 @@ func (s *sqlDedup) changeLease(
 // that the caller can take the message over. freed reports whether it has deleted a row. left is the time remaining on
 // a lease that has not expired.
 func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
-	args := s.insertArgs(key)
+	args := []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 
 	// On SQLite, one statement cannot both delete the expired rows and return the others, so leaseLeft reads the
 	// remaining time first. If the dialect lacks that statement, micros stays 0.

@@ -30,6 +30,7 @@ func (d *memoryDedup) compensated(key inbox.Key, claim *rowClaim) *ident.Compens
 	}
 
 	// The hook's record can belong to another message with the same idempotency key. Both messages can be dead.
+	var letters []*ident.Compensated
 	for _, id := range []string{key.MessageID, hook.key.MessageID} {
 		rows := append([]identity{messageIdentity(key.Consumer, id)}, d.records.copiesOfID(key.Consumer, id)...)
 		for _, row := range rows {
@@ -41,11 +42,14 @@ func (d *memoryDedup) compensated(key inbox.Key, claim *rowClaim) *ident.Compens
 			found := &ident.Compensated{Seq: dead.seq, Key: dead.key, Payload: slices.Clone(dead.message.Payload)}
 			found.Key.MessageID = id
 			found.Edited = dead.origin.Edited
-			return found
+			letters = append(letters, found)
 		}
 	}
+	if len(letters) == 0 {
+		return nil
+	}
 
-	return nil
+	return preferDuplicate(letters, key)
 }
 
 // isReplay reports whether claim, which may be nil, is the first delivery of a message since an operator replayed it.

@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -115,7 +116,7 @@ func (m *Memory) tryBegin(ctx context.Context, key inbox.Key, opts delivery.Begi
 	}
 
 	if dead := m.dedup.undoInsertIfCompensated(ctx, key, opts); dead != nil {
-		opts.Firsts.Add(key, dead.AsFirst())
+		opts.Firsts.Add(key, compensatedOriginal(dead, key))
 		return inbox.Duplicate, nil
 	}
 
@@ -141,17 +142,36 @@ func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key, o
 		return inbox.InFlight, nil
 	}
 	if outcome == inbox.Duplicate {
-		opts.Firsts.Add(key, d.describeOriginal(row))
+		opts.Firsts.Add(key, d.describeOriginal(conn, row, key))
 	}
 
 	return outcome, nil
 }
 
-// describeOriginal describes the original message that row records, for reporting to a duplicate delivery.
-func (d *memoryDedup) describeOriginal(row *memoryRow) delivery.First {
+// describeOriginal describes the original of a delivery that row has made a duplicate in the transaction conn. A row
+// with the delivery's idempotency key takes precedence over row.
+func (d *memoryDedup) describeOriginal(conn uow.Conn, row *memoryRow, key inbox.Key) delivery.First {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return delivery.First{MessageID: row.key.MessageID, Accepted: row.isAccepted()}
+	return cmp.Or(d.findOriginal(conn, key), row).asOriginalOf(key)
+}
+
+// findOriginal returns the processed or accepted row with the key's idempotency key, or else with its ID, or nil. It
+// also sees the new rows of the transaction conn, which may be nil. The caller holds the lock.
+func (d *memoryDedup) findOriginal(conn uow.Conn, key inbox.Key) (original *memoryRow) {
+	for _, id := range identities(key) { // the idempotency key comes last
+		row := d.rows[id]
+		isOwn := row != nil && conn != nil && row.lockedBy == conn
+		if isOwn || row.isProcessedOrAccepted() {
+			original = row
+		}
+	}
+	return original
+}
+
+// asOriginalOf describes the message in r to a later delivery with the given key. The caller holds the lock.
+func (r *memoryRow) asOriginalOf(later inbox.Key) delivery.First {
+	return delivery.First{MessageID: r.key.MessageID, Accepted: r.isAccepted(), Conflict: conflicts(r.key, later)}
 }
 
 // errLockWait is the equivalent of a database's lock timeout error.
@@ -335,7 +355,7 @@ func (m memoryProtocol) TryBeginBatch(ctx context.Context, keys []inbox.Key, opt
 
 // beginBatch inserts the inbox rows of keys in the transaction of ctx, and returns one outcome for each key. Unlike
 // begin, it never waits: a row that another transaction locks gives InFlight. b.rows omits the keys that repeat an
-// earlier key of the batch, and b.finish fills in their results.
+// earlier key of the batch, and b.resolveRepeats fills in their results.
 func (d *memoryDedup) beginBatch(
 	ctx context.Context,
 	keys []inbox.Key,
@@ -362,7 +382,7 @@ func (d *memoryDedup) beginBatch(
 
 		b.results[row.slot] = outcome
 		if outcome == inbox.Duplicate {
-			b.originals[row.slot] = d.describeOriginal(inboxRow)
+			b.originals[row.slot] = d.describeOriginal(conn, inboxRow, keys[row.slot])
 		}
 		if outcome != inbox.Fresh {
 			continue
@@ -370,11 +390,25 @@ func (d *memoryDedup) beginBatch(
 
 		if dead := d.undoInsertIfCompensated(ctx, keys[row.slot], opts); dead != nil {
 			b.results[row.slot] = inbox.Duplicate
-			b.originals[row.slot] = dead.AsFirst()
+			b.originals[row.slot] = compensatedOriginal(dead, keys[row.slot])
 		}
 	}
 
+	d.lookUpRepeats(conn, b, b.resolveRepeats())
 	return b.finish(opts.Firsts), nil
+}
+
+// lookUpRepeats behaves like [sqlDedup.findConflicts].
+func (d *memoryDedup) lookUpRepeats(conn uow.Conn, b *keyBatch, slots []int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	for _, slot := range slots {
+		if row := d.findOriginal(conn, b.keys[slot]); row != nil {
+			b.results[slot] = inbox.Duplicate
+			b.originals[slot] = row.asOriginalOf(b.keys[slot])
+		}
+	}
 }
 
 // Seen implements [storeapi.Dedup].
@@ -395,14 +429,14 @@ func (d *memoryDedup) seen(key inbox.Key, firsts *delivery.Firsts) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for _, id := range identities(key) {
-		if row := d.rows[id]; row.isProcessedOrAccepted() {
-			firsts.Add(key, delivery.First{MessageID: row.key.MessageID, Accepted: row.isAccepted()})
-			return true
-		}
+	var noTransaction uow.Conn
+	row := d.findOriginal(noTransaction, key)
+	if row == nil {
+		return false
 	}
 
-	return false
+	firsts.Add(key, row.asOriginalOf(key))
+	return true
 }
 
 // NameConsumer implements [storeapi.Renames]. It only copies a pause, and always returns false, because Memory
@@ -414,6 +448,6 @@ func (m memoryProtocol) NameConsumer(_ context.Context, consumer, former string)
 
 // SeenFormerly implements [storeapi.Renames]. It always returns false, because Memory does not track the rows of
 // former names.
-func (m memoryProtocol) SeenFormerly(context.Context, inbox.Key, string) (bool, error) {
+func (m memoryProtocol) SeenFormerly(context.Context, inbox.Key, string, *delivery.Firsts) (bool, error) {
 	return false, nil
 }

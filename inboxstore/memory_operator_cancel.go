@@ -257,7 +257,7 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 		return nil
 	}
 
-	first := o.dedup.describeOriginal(row)
+	first := o.dedup.describeOriginal(change.conn, row, key)
 
 	// The conflicting row belongs to another message.
 	if first.MessageID != change.id {

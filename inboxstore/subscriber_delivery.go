@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
@@ -235,11 +236,13 @@ func (d *deliverer) registerDelivery(
 	origin rowformat.Origin,
 ) (*rowClaim, *delivery.Delivery) {
 	envelope := row.Envelope
+	columns := backend.Of(row)
 	key := inbox.Key{
 		Consumer:       d.consumer,
 		MessageID:      envelope.Message.UUID,
 		Tenant:         envelope.Tenant,
 		IdempotencyKey: envelope.IdempotencyKey,
+		Digest:         columns.Digest,
 	}
 	claim := &rowClaim{
 		lease:          row.Lease,
@@ -264,6 +267,7 @@ func (d *deliverer) registerDelivery(
 		Claim:       claim,
 		IsRetry:     claim.inRetryQueue || row.Attempt > 1,
 		HasFailed:   claim.failedBefore,
+		MustRun:     columns.MustRun,
 		OnlyWaited:  neverWaited,
 	}
 

@@ -93,5 +93,5 @@ func (e *executor) isPartProcessed(part inbox.Key) (bool, error) {
 		return found, nil
 	}
 
-	return formerly(ctx, part)
+	return formerly(ctx, part, nil)
 }

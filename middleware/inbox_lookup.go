@@ -57,7 +57,7 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 }
 
 // formerLookup reports whether a message was processed under its consumer's former name.
-type formerLookup = func(context.Context, inbox.Key) (bool, error)
+type formerLookup = func(context.Context, inbox.Key, *delivery.Firsts) (bool, error)
 
 // seenFormerly returns a middleware that skips messages that the consumer processed under a former name.
 //
@@ -87,8 +87,9 @@ func seenFormerly(lookUpFormer formerLookup, cfg InboxConfig, closing <-chan str
 			}
 
 			seen := false
+			firsts := new(delivery.Firsts)
 			lookUp := func() (err error) {
-				seen, err = lookUpFormer(ctx, key)
+				seen, err = lookUpFormer(ctx, key, firsts)
 				return err
 			}
 			logError := func(err error) {
@@ -99,7 +100,7 @@ func seenFormerly(lookUpFormer formerLookup, cfg InboxConfig, closing <-chan str
 			}
 
 			if seen {
-				reportDuplicate(msg, metrics, key, nil, cfg.Logger)
+				reportDuplicate(msg, metrics, key, firsts, cfg.Logger)
 				return nil, nil
 			}
 			return next(msg)

@@ -79,7 +79,7 @@ func claimAtGate(
 		},
 		ScanRow: func(scan func(...any) error) (int64, error) {
 			var row claimColumns
-			if err := scan(row.dest()...); err != nil {
+			if err := scan(row.inboxDest()...); err != nil {
 				return 0, err
 			}
 

@@ -355,9 +355,11 @@ func (c *unfilteredClaim) query(
 	ctx context.Context, statement claimStatement, args []any, leaseToken string,
 ) (found claimResult, err error) {
 	var row claimColumns
-	dest := row.dest()
+	var dest []any
 	if c.queue.table.isOutbox() {
-		dest = append(dest, &row.unclassified)
+		dest = append(row.dest(), &row.unclassified)
+	} else {
+		dest = row.inboxDest()
 	}
 	if statement.returnsExpired {
 		dest = append(dest, &row.leaseExpired)

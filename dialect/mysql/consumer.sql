@@ -24,8 +24,8 @@ INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON
 SELECT COUNT(*) = 10 OR COUNT(CASE WHEN m.message_id <> $2 AND m.state IN ('p', 'a') AND COALESCE(m.recorded_at < {since}, TRUE) THEN 1 END) > 0
 FROM (SELECT message_id, state, recorded_at FROM inbox_messages FORCE INDEX (PRIMARY) WHERE consumer = $3 ORDER BY message_id LIMIT 10) AS m;
 
--- Returns a row if a message was processed or accepted under the consumer's former name, matched by
--- message ID or idempotency key. Only inbox rows from before the rename count, because another
+-- Like find_first, for a message that was processed or accepted under the consumer's former
+-- name. Only inbox rows from before the rename count, because another
 -- service may still use the former name. The time of the rename is that of the rename marker, the
 -- inbox row that name_consumer inserts.
 --
@@ -37,11 +37,13 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages FORCE INDEX (PRI
 --   $5  tenant
 --   $6  idempotency key or NULL
 -- name: find_former
-SELECT 1 FROM (
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = $3 AND message_id = $4
+SELECT m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest FROM (
+    SELECT state, message_id, tenant_id, idempotency_key, digest, recorded_at, 0 AS by_key FROM inbox_messages WHERE consumer = $3 AND message_id = $4
     UNION ALL
-    SELECT m.state, m.recorded_at FROM inbox_messages AS k STRAIGHT_JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.message_id = k.owner
+    SELECT m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest, m.recorded_at, 1
+    FROM inbox_messages AS k STRAIGHT_JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.message_id = k.owner
     WHERE k.consumer = $3 AND k.message_id = {key $5, 0x00, $6}
 ) AS m
 WHERE m.state IN ('p', 'a') AND m.recorded_at < {since}
+ORDER BY m.by_key DESC
 LIMIT 1;

@@ -21,6 +21,7 @@ inbox_stored
 --   $3  message ID
 --   $4  tenant
 --   $5  idempotency key or NULL
+--   $6  digest or NULL
 --
 -- A concurrent delivery of the same message waits on the primary key until the first delivery's
 -- transaction ends. innodb_lock_wait_timeout limits the wait.
@@ -28,43 +29,50 @@ inbox_stored
 -- The statement is a plain INSERT. INSERT IGNORE would truncate long IDs and could mistake two
 -- messages for one. An INSERT that first checks for the row fails on MariaDB 11 if it has to wait.
 -- name: begin
-INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
-SELECT CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), CAST($5 AS BINARY), 'p', NULL
+INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner, digest)
+SELECT CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), CAST($5 AS BINARY), 'p', NULL, CAST($6 AS SIGNED)
 UNION ALL
-SELECT CAST($2 AS BINARY), {key CAST($4 AS BINARY), 0x00, CAST($5 AS BINARY)}, '', NULL, 'k', CAST($3 AS BINARY) FROM DUAL WHERE $5 IS NOT NULL
+SELECT CAST($2 AS BINARY), {key CAST($4 AS BINARY), 0x00, CAST($5 AS BINARY)}, '', NULL, 'k', CAST($3 AS BINARY), NULL FROM DUAL WHERE $5 IS NOT NULL
 RETURNING 'fresh', '';
 
 -- Runs instead of begin for a message without an idempotency key. It avoids the cost of the UNION.
 -- name: begin_keyless
-INSERT INTO inbox_messages (consumer, message_id, tenant_id, state)
-VALUES (CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), 'p')
+INSERT INTO inbox_messages (consumer, message_id, tenant_id, state, digest)
+VALUES (CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), 'p', $6)
 RETURNING 'fresh', '';
 
--- Returns the state and message ID of the inbox row that has the given message ID or idempotency
--- key. If two rows match, a row that is not leased is preferred. The returned ID tells the caller
--- which earlier message the given one duplicates.
+-- Returns the state, message ID, tenant, idempotency key and digest of the inbox row that has the given
+-- message ID or idempotency key. If two rows match, a row that is not leased is preferred, because the
+-- handler of a leased row may still fail. After that, the row with the idempotency key is preferred.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 -- name: find_first
-SELECT state, message_id FROM (
-    SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = $2
+SELECT state, message_id, tenant_id, idempotency_key, digest FROM (
+    SELECT state, message_id, tenant_id, idempotency_key, digest, 0 AS by_key FROM inbox_messages WHERE consumer = $1 AND message_id = $2
     UNION ALL
-    SELECT m.state, m.message_id FROM inbox_messages AS k FORCE INDEX (PRIMARY)
+    SELECT m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest, 1 FROM inbox_messages AS k FORCE INDEX (PRIMARY)
     STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = k.owner
     WHERE k.consumer = $1 AND k.message_id = {key $3, 0x00, $4}
 ) AS found
-ORDER BY state = 'l'
+ORDER BY state = 'l', by_key DESC
 LIMIT 1;
 
 -- Runs instead of find_first for a message without an idempotency key. It needs no temporary table.
 -- name: find_first_keyless
-SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
+SELECT state, message_id, tenant_id, idempotency_key, digest FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
 -- Returns the state of a message's inbox row, or no row if there is none.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: exists
 SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
+
+-- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
+--
+-- Arguments: $1 consumer, $2 message ID of the row.
+-- name: find_dead_letter
+SELECT seq, payload, metadata, tenant_id, idempotency_key, digest FROM inbox_stored FORCE INDEX (inbox_stored_id)
+WHERE consumer = $1 AND message_id = $2 AND state = 'dead';
 
 -- Returns a row if the consumer has an inbox row with both a tenant and an idempotency key.
 --

@@ -183,9 +183,9 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 --   $11  queue name
 --   $12  topic, or '' for any
 --
--- The column lease_expired follows the row's other columns. If the claim has taken over an
--- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
--- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
+-- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
+-- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
+-- it is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 -- name: claim_bounded
 {claim};
 
@@ -194,9 +194,9 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 -- name: claim_due_keys
 {claim_due_keys};
 
--- The last column of a claim.
+-- The last columns of a claim.
 -- part: and_last_column
-, g.expired AS lease_expired
+, o.digest, o.must_run, g.expired AS lease_expired
 
 -- Overrides the part in planner.sql. For a retry queue, it includes the rows of the main queue, because
 -- a duplicate may block them; see or_duplicate.

@@ -104,5 +104,5 @@ ORDER BY due_at, seq;
 UPDATE {seqs @inbox_held} {row inbox_stored}
 SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $5, o.lease_token = $6, o.lease_until = $7;
 SELECT NULL, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
-       o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until
+       o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until, o.digest, o.must_run
 FROM {seqs @inbox_held} {row inbox_stored};

@@ -21,8 +21,8 @@ SELECT count(*) = 10 OR count(*) FILTER (WHERE m.message_id <> $2::text AND m.st
     m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1::text AND n.message_id = $2::text), true)) > 0
 FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer = $3::text ORDER BY message_id LIMIT 10) AS m;
 
--- Returns a row if a message was processed or accepted under the consumer's former name, matched by
--- message ID or idempotency key. Only inbox rows from before the rename count, because another
+-- Like find_first, for a message that was processed or accepted under the consumer's former
+-- name. Only inbox rows from before the rename count, because another
 -- service may still use the former name. The time of the rename is that of the rename marker, the
 -- inbox row that name_consumer inserts.
 --
@@ -34,11 +34,12 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer =
 --   $5  tenant
 --   $6  idempotency key or NULL
 -- name: find_former
-SELECT 1 FROM (
-    SELECT state, recorded_at FROM {row_by_id m.consumer = $3::text AND m.message_id BETWEEN $4::text AND $4::text}
+SELECT m.state::text, m.message_id, m.tenant_id, m.idempotency_key, m.digest FROM (
+    SELECT state, message_id, tenant_id, idempotency_key, digest, recorded_at, 0 AS by_key FROM {row_by_id m.consumer = $3::text AND m.message_id BETWEEN $4::text AND $4::text}
     UNION ALL
-    SELECT state, recorded_at FROM {row_by_key m.consumer = $3::text AND m.tenant_id = $5::text AND m.idempotency_key BETWEEN $6::text AND $6::text}
+    SELECT state, message_id, tenant_id, idempotency_key, digest, recorded_at, 1 FROM {row_by_key m.consumer = $3::text AND m.tenant_id = $5::text AND m.idempotency_key BETWEEN $6::text AND $6::text}
 ) AS m
 WHERE m.state IN ('p', 'a')
   AND m.recorded_at < (SELECT recorded_at FROM {row_by_id m.consumer = $1::text AND m.message_id BETWEEN $2::text AND $2::text})
+ORDER BY m.by_key DESC
 LIMIT 1;

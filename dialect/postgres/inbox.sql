@@ -8,8 +8,8 @@
 -- Inserts the inbox row of a message, unless the consumer already has a row with the same message
 -- ID or idempotency key. The first result column is 'fresh' if the row was inserted. Otherwise it
 -- is the state of the row with the same message ID, or NULL if the statement's snapshot has no such
--- row. The second column lists the schemas in search_path, so that the library still finds its
--- tables if the handler changes that setting.
+-- row, or if that row may be another message. The second column lists the schemas in search_path, so
+-- that the library still finds its tables if the handler changes that setting.
 --
 -- Arguments:
 --   $1  lock wait timeout, such as '5000ms'
@@ -17,6 +17,7 @@
 --   $3  message ID
 --   $4  tenant
 --   $5  idempotency key or NULL
+--   $6  digest or NULL
 --
 -- A concurrent delivery of the same message waits on the unique index until the first delivery's
 -- transaction ends. The server's lock_timeout limits the wait, because canceling the client's
@@ -27,33 +28,34 @@
 -- transaction. The lookup omits row_by_id, whose extra subquery would be set up for every new message.
 -- name: begin
 WITH {bound}, staged AS (
-    INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
-    SELECT $2, $3, $4, $5 FROM bound
+    INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
+    SELECT $2, $3, $4, $5, $6::bigint FROM bound
     ON CONFLICT DO NOTHING
     RETURNING 1
 )
 SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
-            ELSE (SELECT m.state::text FROM inbox_messages AS m, {by_index}
+            ELSE (SELECT CASE WHEN {same_message g} THEN m.state::text END
+                  FROM inbox_messages AS m, {by_index}, (SELECT $4::text AS tenant_id, $5::text AS idempotency_key, $6::bigint AS digest) AS g
                   WHERE m.consumer = $2 AND m.message_id BETWEEN $3 AND $3 ORDER BY m.message_id LIMIT 1) END,
        CASE WHEN set_config('lock_timeout', before, true) IS NOT NULL THEN current_schemas(false)::text END
 FROM bound;
 
--- Returns the state and message ID of the inbox row that has the given message ID or idempotency
--- key. If two rows match, a row that is not leased is preferred, because the handler of a leased
--- row may still fail. The returned ID tells the caller which earlier message the given one duplicates.
+-- Returns the state, message ID, tenant, idempotency key and digest of the inbox row that has the given
+-- message ID or idempotency key. If two rows match, a row that is not leased is preferred, because the
+-- handler of a leased row may still fail. After that, the row with the idempotency key is preferred.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 --
 -- The library runs this lookup when the begin statement could neither insert the inbox row nor see
 -- the conflicting row. That happens if the conflicting row was committed while begin waited for it,
--- or if it has the same idempotency key but a different message ID.
+-- if it has the same idempotency key but a different message ID, or if it may be another message.
 -- name: find_first
-SELECT state::text, message_id FROM (
-    SELECT state, message_id FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
+SELECT state::text, message_id, tenant_id, idempotency_key, digest FROM (
+    SELECT state, message_id, tenant_id, idempotency_key, digest, false AS by_key FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
     UNION ALL
-    SELECT state, message_id FROM {row_by_key m.consumer = $1 AND m.tenant_id = $3 AND m.idempotency_key BETWEEN $4 AND $4}
+    SELECT state, message_id, tenant_id, idempotency_key, digest, true FROM {row_by_key m.consumer = $1 AND m.tenant_id = $3 AND m.idempotency_key BETWEEN $4 AND $4}
 ) AS found
-ORDER BY state = 'l'
+ORDER BY state = 'l', by_key DESC
 LIMIT 1;
 
 -- Returns the state of a message's inbox row, or no row if there is none.
@@ -61,6 +63,14 @@ LIMIT 1;
 -- Arguments: $1 consumer, $2 message ID.
 -- name: exists
 SELECT state::text FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2};
+
+-- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
+--
+-- Arguments: $1 consumer, $2 message ID of the row.
+-- name: find_dead_letter
+SELECT seq, payload, metadata, tenant_id, idempotency_key, digest
+FROM (SELECT s.* FROM inbox_stored AS s, {by_index} WHERE s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text ORDER BY s.message_id LIMIT 1) AS by_id
+WHERE state = 'dead';
 
 -- Returns a row if the consumer has an inbox row with both a tenant and an idempotency key.
 --

@@ -72,12 +72,12 @@ generate_subscripts(ARRAY[0], 1)
 
 -- The inbox row m that meets the condition {1} on its consumer and message ID, as a subquery.
 -- part: row_by_id
-(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until FROM inbox_messages AS m, {by_index}
+(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until, m.digest FROM inbox_messages AS m, {by_index}
  WHERE {1} ORDER BY m.message_id LIMIT 1) AS by_id
 
 -- The same for a condition on its consumer, tenant and idempotency key.
 -- part: row_by_key
-(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until FROM inbox_messages AS m, {by_index}
+(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until, m.digest FROM inbox_messages AS m, {by_index}
  WHERE {1} ORDER BY m.idempotency_key LIMIT 1) AS by_key
 
 -- The row s of inbox_stored that meets the condition {1} on its queue and message ID, as a subquery.

@@ -228,9 +228,9 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --   $12  topic, or '' for any
 --   $13  the mark, or -2^63 for none
 --
--- The column lease_expired follows the row's other columns. If the claim has taken over an
--- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
--- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
+-- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
+-- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
+-- it is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 --
 -- MySQL and SQLite have claim_bounded instead, which has neither $13 nor the last column.
 -- name: claim_marked
@@ -398,7 +398,7 @@ UPDATE inbox_stored AS o
               o.payload, o.metadata, o.content_type, o.source,
               (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint AS occurred,
               (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint AS due,
-              o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until
+              o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until, o.digest, o.must_run
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose

@@ -221,4 +221,5 @@ WHERE o.seq = ANY (ARRAY(
       AND (f.consumer = $1::text AND f.state = $4::text AND {free_at f} <= {at $2}) IS TRUE FOR UPDATE SKIP LOCKED))
 RETURNING NULL::text, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
           (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
-          (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint, o.attempt, o.rejections, $7::bigint;
+          (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint, o.attempt, o.rejections, $7::bigint,
+          o.digest, o.must_run;

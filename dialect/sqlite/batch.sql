@@ -7,30 +7,29 @@
 -- Arguments:
 --   ?1  lock wait timeout (ignored, but must not be NULL)
 --   ?2  consumer
---   ?3  JSON array of {n, id, tenant, key}, where n is the message's position
+--   ?3  JSON array of {n, id, tenant, key, digest}, where n is the message's position
 --
 -- Rows are inserted in order of n.
 -- name: begin_batch
-INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
-SELECT ?2, value ->> 'id', value ->> 'tenant', value ->> 'key'
+INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
+SELECT ?2, value ->> 'id', value ->> 'tenant', value ->> 'key', value ->> 'digest'
 FROM json_each(?3)
 WHERE ?1 IS NOT NULL
 ORDER BY value ->> 'n'
 ON CONFLICT DO NOTHING
 RETURNING json_array(message_id), '';
 
--- For each message that begin_batch skipped, looks up the inbox row with the same ID or idempotency key.
--- If two rows match, a row that is not leased is preferred. Returns n, the row's state and the row's message
--- ID for each message. The state is NULL if the row no longer exists.
+-- For each message that begin_batch skipped, returns n and the result of find_first. A message
+-- whose row no longer exists is omitted.
 --
 -- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first
-SELECT n, substr(found, 1, 1), substr(found, 2)
-FROM (SELECT g.value ->> 'n' AS n, (
-          SELECT state || message_id FROM (
-              SELECT state, message_id FROM inbox_messages WHERE consumer = ?1 AND message_id = g.value ->> 'id'
-              UNION ALL
-              SELECT state, message_id FROM inbox_messages WHERE consumer = ?1 AND tenant_id = g.value ->> 'tenant' AND idempotency_key = g.value ->> 'key')
-          ORDER BY state = 'l'
-          LIMIT 1) AS found
-      FROM json_each(?2) AS g);
+SELECT g.value ->> 'n', m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest
+FROM json_each(?2) AS g CROSS JOIN inbox_messages AS m
+WHERE m.consumer = ?1 AND m.message_id = (
+    SELECT message_id FROM (
+        SELECT state, message_id, 0 AS by_key FROM inbox_messages WHERE consumer = ?1 AND message_id = g.value ->> 'id'
+        UNION ALL
+        SELECT state, message_id, 1 FROM inbox_messages WHERE consumer = ?1 AND tenant_id = g.value ->> 'tenant' AND idempotency_key = g.value ->> 'key')
+    ORDER BY state = 'l', by_key DESC
+    LIMIT 1);

@@ -21,8 +21,8 @@ SELECT count(*) = 10 OR count(*) FILTER (WHERE m.message_id <> ?2 AND m.state IN
     m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = ?1 AND n.message_id = ?2), true)) > 0
 FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer = ?3 ORDER BY message_id LIMIT 10) AS m;
 
--- Returns a row if a message was processed or accepted under the consumer's former name, matched by
--- message ID or idempotency key. Only inbox rows from before the rename count, because another
+-- Like find_first, for a message that was processed or accepted under the consumer's former
+-- name. Only inbox rows from before the rename count, because another
 -- service may still use the former name. The time of the rename is that of the rename marker, the
 -- inbox row that name_consumer inserts.
 --
@@ -34,11 +34,12 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer =
 --   ?5  tenant
 --   ?6  idempotency key or NULL
 -- name: find_former
-SELECT 1 FROM (
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = ?3 AND {selective message_id = ?4}
+SELECT m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest FROM (
+    SELECT state, message_id, tenant_id, idempotency_key, digest, recorded_at, 0 AS by_key FROM inbox_messages WHERE consumer = ?3 AND {selective message_id = ?4}
     UNION ALL
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = ?3 AND tenant_id = ?5 AND {selective idempotency_key = ?6}
+    SELECT state, message_id, tenant_id, idempotency_key, digest, recorded_at, 1 FROM inbox_messages WHERE consumer = ?3 AND tenant_id = ?5 AND {selective idempotency_key = ?6}
 ) AS m
 WHERE m.state IN ('p', 'a')
   AND m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = ?1 AND n.message_id = ?2)
+ORDER BY m.by_key DESC
 LIMIT 1;

@@ -14,27 +14,28 @@
 --   ?3  message ID
 --   ?4  tenant
 --   ?5  idempotency key or NULL
+--   ?6  digest or NULL
 --
 -- A concurrent delivery waits for the database's write lock. The connection's busy timeout limits
 -- the wait.
 -- name: begin
-INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
-SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL
+INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
+SELECT ?2, ?3, ?4, ?5, ?6 WHERE ?1 IS NOT NULL
 ON CONFLICT DO NOTHING
 RETURNING 'fresh', '';
 
--- Returns the state and message ID of the inbox row that has the given message ID or idempotency
--- key. If two rows match, a row that is not leased is preferred. The returned ID tells the caller
--- which earlier message the given one duplicates.
+-- Returns the state, message ID, tenant, idempotency key and digest of the inbox row that has the given
+-- message ID or idempotency key. If two rows match, a row that is not leased is preferred, because the
+-- handler of a leased row may still fail. After that, the row with the idempotency key is preferred.
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, ?4 idempotency key or NULL.
 -- name: find_first
-SELECT state, message_id FROM (
-    SELECT state, message_id FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
+SELECT state, message_id, tenant_id, idempotency_key, digest FROM (
+    SELECT state, message_id, tenant_id, idempotency_key, digest, 0 AS by_key FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
     UNION ALL
-    SELECT state, message_id FROM inbox_messages WHERE consumer = ?1 AND tenant_id = ?3 AND idempotency_key = ?4
+    SELECT state, message_id, tenant_id, idempotency_key, digest, 1 FROM inbox_messages WHERE consumer = ?1 AND tenant_id = ?3 AND idempotency_key = ?4
 )
-ORDER BY state = 'l'
+ORDER BY state = 'l', by_key DESC
 LIMIT 1;
 
 -- Returns the state of a message's inbox row, or no row if there is none.
@@ -42,6 +43,12 @@ LIMIT 1;
 -- Arguments: ?1 consumer, ?2 message ID.
 -- name: exists
 SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
+
+-- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
+--
+-- Arguments: ?1 consumer, ?2 message ID of the row.
+-- name: find_dead_letter
+SELECT seq, payload, metadata, tenant_id, idempotency_key, digest FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND +state = 'dead';
 
 -- Returns a row if the consumer has an inbox row with both a tenant and an idempotency key.
 --

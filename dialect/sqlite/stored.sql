@@ -154,9 +154,9 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 --   ?11  queue name
 --   ?12  topic, or '' for any
 --
--- The column lease_expired follows the row's other columns. If the claim has taken over an
--- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
--- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
+-- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
+-- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
+-- it is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 --
 -- For a retry queue, ready includes the rows of the main queue, because a duplicate may block them;
 -- see or_duplicate.
@@ -226,7 +226,7 @@ SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, lease_token = ?2,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
-          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until,
+          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until, digest, must_run,
           CASE WHEN attempt > 1 THEN (SELECT 2 - (p.owner LIKE '% (claimed)') FROM picked AS p WHERE p.seq = inbox_stored.seq) END AS lease_expired
 
 -- See claimable in postgres/stored.sql. It needs no write lock, and ignores ?1 and ?2. A due time that

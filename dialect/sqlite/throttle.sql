@@ -99,4 +99,4 @@ ORDER BY due_at, seq;
 UPDATE inbox_stored AS o SET state = 'leased', attempt = attempt + 1, lease_owner = ?5, lease_token = ?6, lease_until = ?7
 WHERE {listed ?3} AND +consumer = ?1 AND +state = ?4 AND coalesce(lease_until, due_at) <= ?2
 RETURNING NULL, seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
-          occurred_at, due_at, attempt, rejections, lease_until;
+          occurred_at, due_at, attempt, rejections, lease_until, digest, must_run;

@@ -74,7 +74,7 @@ func sameStaging(t *T) *staging {
 	queries, err := dialect.Postgres.Queries("inbox.sql")
 	require.NoError(t, err)
 	require.Contains(t, queries, "begin")
-	return &staging{queries["begin"], func(id string) []any { return []any{"5000ms", consumer, id, "", nil} }, true, true}
+	return &staging{queries["begin"], func(id string) []any { return []any{"5000ms", consumer, id, "", nil, nil} }, true, true}
 }
 
 func fresh(state *string) bool { return state != nil && *state == "fresh" }

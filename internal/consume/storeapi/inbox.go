@@ -216,8 +216,9 @@ type Renames interface {
 	// NameConsumer recorded. Later rows with the former name are ignored, because they belong to another service.
 	//
 	// A message that was processed under the former name counts as seen. A message that was only stored by Accept
-	// counts too, unless key.Claim is set, which means that a subscriber is delivering it.
-	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
+	// counts too, unless key.Claim is set, which means that a subscriber is delivering it. The original is added to firsts,
+	// which may be nil.
+	SeenFormerly(ctx context.Context, key inbox.Key, former string, firsts *delivery.Firsts) (bool, error)
 }
 
 // SQLInbox has the operations that only the SQL store has. All are nil for the memory store, and all but Erase for an

@@ -276,7 +276,7 @@ func TestF9_ForgetReportsTheRecordsOfAFormerName(t *testing.T) {
 
 		current.redeliver("new")
 		seen := func(id string) bool {
-			seen, err := inboxtest.Protocol(store).SeenFormerly(ctx, current.key(id), former.consumer)
+			seen, err := inboxtest.Protocol(store).SeenFormerly(ctx, current.key(id), former.consumer, nil)
 			require.NoError(t, err)
 			return seen
 		}

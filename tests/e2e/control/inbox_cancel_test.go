@@ -293,7 +293,7 @@ func TestF3_F5_InboxFormerNames(t *testing.T) {
 		require.NoError(t, err)
 
 		requireSkipped := func(id string, want bool) {
-			seen, err := inboxtest.Protocol(store).SeenFormerly(ctx, renamed.key(id), old.consumer)
+			seen, err := inboxtest.Protocol(store).SeenFormerly(ctx, renamed.key(id), old.consumer, nil)
 			require.NoError(t, err)
 			assert.Equal(t, want, seen, "the renamed consumer's redelivery of %s", id)
 		}

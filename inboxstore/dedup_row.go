@@ -1,0 +1,79 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// This file reads the inbox row that has a message's ID or idempotency key, and compares the two messages.
+
+// inboxRow is the identity and state of an inbox row. The zero value stands for none.
+type inboxRow struct {
+	state string
+	key   inbox.Key // without the consumer
+}
+
+// asOriginalOf describes the processed or accepted message in r to a later delivery with the given key.
+func (r inboxRow) asOriginalOf(later inbox.Key) delivery.First {
+	return delivery.First{
+		MessageID: r.key.MessageID,
+		Accepted:  r.state == inboxAccepted,
+		Conflict:  conflicts(r.key, later),
+	}
+}
+
+// conflicts reports whether later is a different message with the ID of earlier, which is neither dead nor erased.
+func conflicts(earlier, later inbox.Key) bool {
+	return knownid.Judge(knownid.Earlier{Key: earlier}, later) == knownid.Conflict
+}
+
+// inboxRowColumns are the results of the statements that find an inbox row. All are NULL if there is none.
+type inboxRowColumns struct {
+	state, id, tenant, idempotencyKey sql.NullString
+	digest                            sql.NullInt64
+}
+
+func (c *inboxRowColumns) dest() []any {
+	return []any{&c.state, &c.id, &c.tenant, &c.idempotencyKey, &c.digest}
+}
+
+func (c *inboxRowColumns) row() inboxRow {
+	return inboxRow{
+		state: c.state.String,
+		key: inbox.Key{
+			MessageID:      c.id.String,
+			Tenant:         c.tenant.String,
+			IdempotencyKey: c.idempotencyKey.String,
+			Digest:         c.digest.Int64,
+		},
+	}
+}
+
+// findRow returns the inbox row that has the key's idempotency key, or else its ID.
+func (s *sqlDedup) findRow(ctx context.Context, key inbox.Key) (inboxRow, error) {
+	var columns inboxRowColumns
+	_, err := s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), columns.dest()...)
+	return columns.row(), err
+}
+
+// find returns the state and message ID of the row that findRow returns. The state is "" if there is none.
+func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
+	row, err := s.findRow(ctx, key)
+	return row.state, row.key.MessageID, err
+}
+
+// peekRow is like findRow, but uses no transaction.
+func (s *sqlDedup) peekRow(ctx context.Context, key inbox.Key) (inboxRow, error) {
+	var columns inboxRowColumns
+	_, err := s.db.RowWithoutTx(ctx, s.sql.find.forKey(key), findArgs(key), columns.dest()...)
+	return columns.row(), err
+}
+
+// findArgs returns the arguments of the statement find_first.
+func findArgs(key inbox.Key) []any {
+	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+}
