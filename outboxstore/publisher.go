@@ -81,6 +81,9 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 
 	var noDescribeFuncs []func(*Envelope)
 	envelopes := envelopesOf(topic, messages, noDescribeFuncs)
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return err
+	}
 
 	if lostcontext.FollowsDryRunWrites(ctx, s.UnitOfWork()) {
 		return stageSeparately(ctx, s, envelopes)
@@ -155,6 +158,12 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	envelopes := withDelays(context.Background(), envelopesOf(topic, messages, p.describe))
 	if err := p.store.checkEnvelopes(envelopes...); err != nil {
 		return err
+	}
+
+	for i, e := range envelopes {
+		if err := rejectOwnMessages(e.Message.Context(), envelopes[i:i+1]); err != nil {
+			return err
+		}
 	}
 
 	if p.autoCommit && len(envelopes) > 0 && !slices.ContainsFunc(envelopes, p.hasTransactionOrCollector) {

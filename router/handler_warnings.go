@@ -120,36 +120,18 @@ func (p *plan) storesOutput() bool {
 	return p.hasOutbox && p.spec.publishTopic != ""
 }
 
-// reportOutputRisks logs two problems with returned messages, once each: the handler's own inbox would skip a message
-// as a duplicate, or the outbox does not keep their order. The first is also an error, unless it is accepted.
-// reportOutputRisks runs in the transaction, so that error keeps the messages from being published.
-func (h *handler) reportOutputRisks(next message.HandlerFunc) message.HandlerFunc {
+// warnOfUnorderedOutput logs once if the outbox does not keep the order of the handler's returned messages.
+func (h *handler) warnOfUnorderedOutput(next message.HandlerFunc) message.HandlerFunc {
 	p := &h.plan
-
-	// A handler of the durable inbox does not read the broker's topic of the same name, so it can relay to it.
-	receivesOwnOutput := p.spec.publishTopic == p.spec.topic && !p.transport.ReadsInbox
-	deduplicatesOwnOutput := receivesOwnOutput && p.hasInbox && p.spec.cfg.MessageID == nil
 	receivesInOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
 
 	return func(msg *message.Message) ([]*message.Message, error) {
-		// The handler can change the UUID and the context.
-		id := msg.UUID
-		d := delivery.FromContext(msg.Context())
-
 		produced, err := next(msg)
 		if err != nil {
 			return produced, err
 		}
 		if len(produced) == 0 || slices.Contains(produced, nil) { // the outbox reports a nil message
 			return produced, nil
-		}
-
-		hasIncomingID := func(out *message.Message) bool { return out.UUID == id }
-		if deduplicatesOwnOutput && slices.ContainsFunc(produced, hasIncomingID) {
-			err = h.reportRisk(logRepublished, msg)
-		}
-		if err != nil {
-			d.RecordRefusal()
 		}
 
 		// The outbox keeps the order only of messages with an ordering key. That can matter if the input is ordered, or
@@ -161,7 +143,7 @@ func (h *handler) reportOutputRisks(next message.HandlerFunc) message.HandlerFun
 			logOutputUnordered.Log(h.router.logger, h.logFields())
 		}
 
-		return produced, err
+		return produced, nil
 	}
 }
 

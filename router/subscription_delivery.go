@@ -58,6 +58,8 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		},
 		Undecorated:  true, // the application's subscriber decorators have yet to run
 		HasInbox:     s.plan.hasInbox,
+		Loopback:     s.loopback,
+		BrokerTopic:  s.plan.brokerTopic(),
 		Subscription: s.ctx,
 	}
 

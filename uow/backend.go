@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
@@ -77,6 +78,15 @@ func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
 
 	batch, ok := d.reserved.(interface{ DeferSetup(statement string) bool })
 	return ok && batch.DeferSetup(statement)
+}
+
+// Sent returns the record of the messages that were published in the transaction of ctx, or nil if there is no
+// transaction. Each handler of a shared transaction has a separate record.
+func (a internalAPI) Sent(ctx context.Context) *knownid.Sent {
+	if t := a.work.findTx(ctx); t != nil {
+		return &t.sent
+	}
+	return nil
 }
 
 // Monitor returns the pool's monitor of half-open connections, or nil if it has none.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
 )
@@ -58,6 +59,8 @@ type tx struct {
 	// ambientSession lets only one goroutine at a time use the connection. It is nil unless the pool has an ambient
 	// database. Read it through the method session, because only the real transaction has it if sharedTx is set.
 	ambientSession atomic.Pointer[ambient.Session]
+
+	sent knownid.Sent // see [internalAPI.Sent]
 
 	openSavepoints atomic.Int32 // of nested calls of Do, and of Join
 	openTransfers  atomic.Int32 // pgx batches and copies in progress; counted only in a dry run

@@ -3,6 +3,9 @@ package delivery
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 )
 
 // Effects records whether a run of the handler has done anything besides calling throttle.Intake, which stores the
@@ -24,6 +27,9 @@ type Effects struct {
 	writes         *WriteWatch                   // nil if every use of the transaction counts as an effect
 	onDatabaseUse  func()                        // see InterceptDatabaseUse
 	retainFuncs    []func(context.Context) error // see OnCommitWithEffects
+
+	inRun atomic.Bool  // see runningIn
+	sent  knownid.Sent // see SentByRun
 }
 
 // Effects returns the record of the handler's latest run. d may be nil.
@@ -42,6 +48,8 @@ func (e *Effects) Begin() {
 		e.hadEffect = false
 		e.writes = nil
 		e.retainFuncs = nil
+		e.sent.Reset()
+		e.inRun.Store(true)
 	})
 }
 

@@ -135,12 +135,14 @@ func (d *Delivery) SetOutcome(outcome Outcome, cause error) {
 
 // RecordInnerResult records the result with which a run leaves the inner stages, before the application's middlewares
 // can change err. The stage that runs the handler and commits its work calls it. It sets FailedInside or
-// SucceededInside, and clears the other. d may be nil.
+// SucceededInside, clears the other, and ends the run. d may be nil.
 //
 // If err is nil, the outcome is Handled, unless the message was skipped as a Duplicate. Otherwise the outcome is
 // Failed, and RecordInnerResult also sets PassedOn and updates the delivery's [Doubt].
 func (d *Delivery) RecordInnerResult(err error) {
 	d.withResult(func(r *Result) {
+		d.effects.inRun.Store(false)
+
 		r.FailedInside = err != nil
 		r.SucceededInside = err == nil
 

@@ -1,0 +1,47 @@
+package knownid
+
+import "sync"
+
+// Sent records the messages that one run of a handler, or one transaction, has published. It stores two hashes per
+// message: one of its destination and ID, and one of the details that a [Digest] does not cover. The zero value is
+// empty, and all methods are safe for concurrent use.
+type Sent struct {
+	mu sync.Mutex
+
+	// Most runs publish at most one message, which then needs no map.
+	firstID      uint64
+	firstDetails int64
+	others       map[uint64]int64
+}
+
+// Add records a message, and returns the details that are then recorded for its ID. Those are the earlier message's,
+// unless replace is set. details must not be 0.
+func (s *Sent) Add(id uint64, details int64, replace bool) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.firstDetails == 0 || s.firstID == id {
+		if s.firstDetails == 0 || replace {
+			s.firstID = id
+			s.firstDetails = details
+		}
+		return s.firstDetails
+	}
+
+	if s.others == nil {
+		s.others = map[uint64]int64{}
+	}
+	if s.others[id] == 0 || replace {
+		s.others[id] = details
+	}
+	return s.others[id]
+}
+
+// Reset forgets all messages.
+func (s *Sent) Reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.firstDetails = 0
+	s.others = nil
+}
