@@ -71,7 +71,7 @@ func (e *executor) buryAcked(cause error) {
 	f := e.newFailure(ackedEarly, cause, noAdvanceCount)
 	f.hasInvalidID = !e.hasValidID()
 	_ = e.retryUntilAvailable(func() error {
-		_, err := e.resolveFailure(e.record.ForFailure(e.ctx), f)
+		err := e.resolveFailure(e.record.ForFailure(e.ctx), f)
 		if errors.Is(err, inbox.ErrInFlight) { // another delivery has the message, and stores its own failure
 			return nil
 		}

@@ -1,14 +1,11 @@
 package middleware
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -21,17 +18,6 @@ import (
 //   - The store reports it to the inbox stage, after that stage has waited for any transaction that runs the hook.
 //   - The store returns [identity.ErrCompensated] for a duplicate that would be stored as waiting, retrying or dead.
 //   - An accepted message already has its inbox row, so it is looked up before it runs.
-
-var logDeadReusedCompensatedID = logline.Error{
-	Event:   "message_dead_reused_id",
-	Message: "Message reuses the ID of a compensated message",
-	Detail:  "Another payload with this ID is dead, and its dead hook has committed. This message is stored as a separate dead letter, without the hook.",
-	Remedy:  "Discard it if it is a duplicate. Otherwise replay it by its row number.",
-}
-
-// errDeadLetterGone nacks a skipped duplicate whose original has been replayed or discarded since. Its payload can no
-// longer be compared, so the redelivery decides whether it runs.
-var errDeadLetterGone = fmt.Errorf("%w: the dead letter for which this message was skipped no longer exists", inbox.ErrInFlight)
 
 // skippingCompensated wraps next, the stages after [Attempts], for a handler that has a dead hook. It skips the
 // duplicates of compensated messages.
@@ -51,8 +37,9 @@ func (e *executor) skippingCompensated(next message.HandlerFunc) message.Handler
 		produced, err := next(msg)
 
 		// The message is a duplicate, whatever the application's middlewares have made of the skip.
-		if d.SkippedAsCompensated() {
-			return nil, e.finishSkip()
+		if d.SkippedAsCompensated() && d.Halted() == nil {
+			d.SetOutcome(delivery.Duplicate, nil)
+			return nil, nil
 		}
 		return produced, err
 	}
@@ -77,112 +64,85 @@ func (e *executor) skipCopyIfCompensated() bool {
 
 	// The idempotency key may be provisional, so the lookup uses only the ID. An error is left to the inbox stage, which
 	// repeats the lookup in its transaction.
-	dead, err := e.protocol.FindCompensated(uow.Detach(e.ctx), inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID})
+	byID := inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID, Digest: key.Digest}
+	dead, err := e.protocol.FindCompensated(uow.Detach(e.ctx), byID)
 	if err != nil || dead == nil {
 		return false
 	}
 
 	hasSameKey := key.Tenant == dead.Key.Tenant && key.IdempotencyKey == dead.Key.IdempotencyKey
-	if !hasSameKey || !bytes.Equal(e.record.Delivery.Original.Payload, dead.Payload) {
+	if !hasSameKey || dead.ConflictsWith(key) {
 		return false
 	}
 
-	e.writer.reportCompensated(key, dead)
+	e.record.Delivery.SetSkippedAsCompensated(true)
+	reportSkipped(e.msg, e.metrics, key, dead.AsFirst(), e.cfg.Logger)
 	return true
 }
 
 // skipAcceptedIfCompensated skips an accepted message that duplicates a compensated one. Accept itself skips only a
 // duplicate that has the same ID.
 func (e *executor) skipAcceptedIfCompensated() (skipped bool, err error) {
-	skipped, err = e.writer.skipIfCompensated(e.record.Key)
-	if skipped {
-		// This outcome makes the subscriber delete the message's inbox row, which would prevent a replay of the
-		// dead letter.
-		e.record.Delivery.SetOutcome(delivery.Filtered, nil)
-	}
-	return skipped, err
-}
-
-// finishSkip follows a skip by the inbox stage, which does not know the payloads. It returns nil if the delivery can
-// be acked.
-func (e *executor) finishSkip() error {
-	d := e.record.Delivery
-	key, _ := d.ConfirmedKey() // the inbox stage has confirmed it
-
-	dead, err := e.writer.saveIfIDCompensated(key)
-	if err != nil {
-		return err
-	}
-
-	if dead == nil {
-		return errDeadLetterGone
-	}
-
-	d.SetOutcome(delivery.Duplicate, nil)
-	return nil
-}
-
-// skipIfCompensated reports whether key belongs to a compensated message, so that the delivery can be acked. It then
-// reports the delivery as a duplicate.
-func (w storeWriter) skipIfCompensated(key inbox.Key) (skipped bool, err error) {
-	dead, err := w.saveIfIDCompensated(key)
+	key := e.record.Key
+	first, err := e.findCompensated(e.record)
 	if err != nil {
 		return false, err
 	}
-	if dead == nil {
+	if first.DeadSeq == 0 {
 		return false, nil
 	}
 
-	w.reportCompensated(key, dead)
+	if err := reportDuplicate(e.msg, e.metrics, key, firstsOf(key, first), e.cfg.Logger); err != nil {
+		return false, err
+	}
+
+	// This outcome makes the subscriber delete the message's inbox row, which would prevent a replay of the dead letter.
+	e.record.Delivery.SetOutcome(delivery.Filtered, nil)
 	return true, nil
 }
 
-// reportCompensated reports the delivery of key as a duplicate of dead.
-func (w storeWriter) reportCompensated(key inbox.Key, dead *identity.Compensated) {
-	firsts := new(delivery.Firsts)
-	firsts.Add(key, dead.AsFirst())
-	reportDuplicate(w.msg, w.metrics, key, firsts, w.cfg.Logger)
+// skipIfCompensated skips r if a compensated message has its ID or idempotency key, and reports whether the delivery
+// can then be acked.
+func (w storeWriter) skipIfCompensated(r identity.Record) (skipped bool, err error) {
+	first, err := w.findCompensated(r)
+	if err != nil {
+		return false, err
+	}
+	if first.DeadSeq == 0 {
+		return false, nil
+	}
+
+	err = w.skip(r.KeyToCompare(), first)
+	return err == nil, err
 }
 
-// saveIfIDCompensated returns the compensated message with the ID or idempotency key of key, or nil. If the delivery
-// is a different message with that ID, it first stores the delivery as a "reused-" dead letter.
-func (w storeWriter) saveIfIDCompensated(key inbox.Key) (dead *identity.Compensated, err error) {
-	err = w.retryUntilAvailable(func() (err error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.ctx)), failureWriteTimeout)
+// findCompensated returns the compensated message that has the ID or the confirmed idempotency key of r, or the zero
+// value. It waits out an unavailable database.
+func (j *job) findCompensated(r identity.Record) (first delivery.First, _ error) {
+	var dead *identity.Compensated
+	err := j.retryUntilAvailable(func() (err error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(j.ctx)), failureWriteTimeout)
 		defer cancel()
 
-		dead, err = w.protocol.FindCompensated(ctx, key)
+		dead, err = j.protocol.FindCompensated(ctx, r.MessageKey())
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return first, err
 	}
 	if dead == nil {
-		return nil, nil
+		return first, nil
 	}
 
-	if !dead.IsIDReusedBy(key, w.record.Delivery.Original.Payload) {
-		w.hasDeadLetter = !dead.Edited // after an edit, the dead letter may be that of another payload
-		return dead, nil
-	}
-
-	_, err = w.bury(writtenFailure{
-		failure:     failure{kind: reusedID, cause: identity.ErrReusedCompensatedID, attempts: 1},
-		disposition: disposition{action: markDead, hook: skipHook, deadLogLine: logDeadReusedCompensatedID},
-		record:      w.record.AsReusedRowOf(key),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
-	}
-
-	w.hasDeadLetter = true
-	return dead, nil
+	first = dead.AsFirst()
+	first.Conflict = dead.ConflictsWith(r.KeyToCompare())
+	return first, nil
 }
 
 // resolveAsCompensated returns the result of a failure that the store has rejected with cause, an
 // [identity.ErrCompensated]. The delivery is acked as a duplicate, unless the dead letter has disappeared since.
 func (w storeWriter) resolveAsCompensated(res writtenFailure, cause error) (writtenFailure, error) {
-	skipped, err := w.skipIfCompensated(res.record.MessageKey())
+	skipped, err := w.skipIfCompensated(res.record)
 	if err != nil {
 		return res, err
 	}

@@ -13,12 +13,25 @@ import (
 
 // afterHalt stores the message of a halted delivery as dead.
 func (e *executor) afterHalt(halt *delivery.Halt) error {
+	if halt.Reason == delivery.IDReused {
+		return e.buryConflict(halt)
+	}
+
 	return e.buryUnlessCanceled(func(state inbox.State) error {
 		if halt.Reason == delivery.CommittedAndFailed {
 			return e.buryPartlyProcessed(failedAfterCommit, halt.Err)
 		}
 		return e.buryChangedID(halt.Err, state)
 	})
+}
+
+// buryConflict stores the message of a delivery that was halted because a different message has its ID.
+func (e *executor) buryConflict(halt *delivery.Halt) error {
+	// A middleware can pass on several parts of a message under one ID, each with another idempotency key.
+	if e.record.Delivery.Result().EverSucceeded {
+		return e.buryUnlessCanceled(func(inbox.State) error { return e.buryPartlyProcessed(reusedID, halt.Err) })
+	}
+	return e.writer.buryConflict(halt.Key, halt.Err)
 }
 
 // buryUnlessCanceled calls bury with the final state of the message's ID. A canceled or erased message is acked
@@ -28,12 +41,16 @@ func (e *executor) buryUnlessCanceled(bury func(inbox.State) error) error {
 	if err != nil {
 		return err
 	}
-	if state == inbox.StateCanceled {
-		reportDuplicate(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
-		return nil
+	if state != inbox.StateCanceled {
+		return bury(state)
 	}
 
-	return bury(state)
+	// The cancellation does not cover a different message with that ID.
+	ctx, cancel := e.storeContext()
+	defer cancel()
+
+	first, _ := e.findOriginalByID(ctx, e.record)
+	return e.writer.skip(e.record.KeyToCompare(), first)
 }
 
 // buryChangedID stores a message whose ID a middleware has changed as dead. state is that of its delivered ID.
@@ -53,8 +70,7 @@ func (e *executor) buryChangedID(cause error, state inbox.State) error {
 		return e.buryInOtherRow(r, f)
 	}
 
-	_, err := e.resolveFailure(r, f)
-	return err
+	return e.resolveFailure(r, f)
 }
 
 // buryPartlyProcessed stores a message of which only a part may have committed as dead, in a "reused-" row.
@@ -68,10 +84,7 @@ func (e *executor) buryPartlyProcessed(kind failureKind, cause error) error {
 // The message's own ID may be processed, so a redelivery could be skipped, and a stored message may not be delivered
 // again at all. buryInOtherRow therefore repeats a failed write until the delivery ends.
 func (e *executor) buryInOtherRow(r identity.Record, f failure) error {
-	err := e.retryUntilAvailable(func() error {
-		_, err := e.resolveFailure(r, f)
-		return err
-	})
+	err := e.retryUntilAvailable(func() error { return e.resolveFailure(r, f) })
 	if err != nil {
 		return err
 	}

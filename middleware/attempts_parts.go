@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -41,7 +42,7 @@ func (e *executor) stopIfPartlyProcessed() (stopped bool, err error) {
 		return true, err
 	}
 	if state == inbox.StateCanceled {
-		reportDuplicate(e.msg, e.metrics, delivered, nil, e.cfg.Logger)
+		reportSkipped(e.msg, e.metrics, delivered, delivery.First{}, e.cfg.Logger)
 		return true, nil
 	}
 

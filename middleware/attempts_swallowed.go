@@ -53,8 +53,7 @@ func (e *executor) afterSwallowed(handlerErr error, hasAdvanceCount bool) (dead 
 
 	f := e.newFailure(kind, cause, hasAdvanceCount)
 	f.hasInvalidID = !e.hasValidID()
-	_, err := e.resolveFailure(e.record.ForFailure(e.ctx), f)
-	return true, err
+	return true, e.resolveFailure(e.record.ForFailure(e.ctx), f)
 }
 
 // mustKeepSwallowed reports whether an ack would lose work that the application expects to be done. If so, it warns

@@ -2,11 +2,9 @@ package middleware
 
 import (
 	"context"
-	"hash/maphash"
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
@@ -17,24 +15,14 @@ import (
 // of attempts, which looks like a series of crashes and can make the message dead. A copy therefore waits for this lock
 // before it is counted.
 type messageLocks struct {
-	locked sync.Map // by messageLockKey; each value is a channel that is closed on unlock
+	locked sync.Map // by consumer, ID and digest; each value is a channel that is closed on unlock
 }
-
-// messageLockKey identifies the copies of one message, by its key and a hash of its payload.
-type messageLockKey struct {
-	message inbox.Key
-	payload uint64 // different messages can arrive with the same ID
-}
-
-var payloadHashSeed = maphash.MakeSeed()
 
 // lock waits until no other copy of the message of h is running, and then locks the message. The caller must call
 // unlock when its delivery ends. ok is false if the delivery is canceled, is ending, or reaches h.holdLimit first.
 func (t *messageLocks) lock(h *holder) (unlock func(), ok bool) {
-	key := messageLockKey{
-		message: idOnlyKey(h.record.Key),
-		payload: maphash.Bytes(payloadHashSeed, h.record.Delivery.Original.Payload),
-	}
+	key := idOnlyKey(h.record.Key)
+	key.Digest = h.record.Key.Digest // different messages can arrive with the same ID
 	unlocked := make(chan struct{})
 
 	for {

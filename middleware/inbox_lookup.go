@@ -40,7 +40,7 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 				return nil, err
 			}
 
-			// The store records in firsts which earlier message this one duplicates, for the log line.
+			// The store records in firsts which earlier message this one duplicates.
 			firsts := new(delivery.Firsts)
 			seen, err := protocol.Seen(msg.Context(), key, firsts)
 			if err != nil {
@@ -50,8 +50,7 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 				return next(msg)
 			}
 
-			reportDuplicate(msg, metrics, key, firsts, cfg.Logger)
-			return nil, nil
+			return nil, reportDuplicate(msg, metrics, key, firsts, cfg.Logger)
 		}
 	}
 }
@@ -100,8 +99,7 @@ func seenFormerly(lookUpFormer formerLookup, cfg InboxConfig, closing <-chan str
 			}
 
 			if seen {
-				reportDuplicate(msg, metrics, key, firsts, cfg.Logger)
-				return nil, nil
+				return nil, reportDuplicate(msg, metrics, key, firsts, cfg.Logger)
 			}
 			return next(msg)
 		}

@@ -1,12 +1,15 @@
 package middleware
 
 import (
+	"fmt"
+
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
@@ -16,16 +19,67 @@ import (
 // The application's middlewares can replace or drop an error on its way to the outer stages. The inner stages
 // therefore also record their outcome in the [delivery.Delivery], with the functions in this file.
 
-// reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
-// increments the metric, marks the span and logs the reason at debug level. Every middleware that
-// skips duplicates must call it.
+// reportDuplicate acts on a delivery that must not run, because a store knows its ID or idempotency key. Every stage
+// that skips duplicates must call it, with the firsts that the store has filled in.
 //
-// firsts says which earlier message makes this one a duplicate, for the log line. It may be nil.
+// It returns nil for a duplicate. For a conflict, it halts the delivery and returns a permanent error, which the stage
+// must return. The application's middlewares must not see a success then, because they could delete data that a replay
+// needs. [Attempts] stores the message as dead.
 func reportDuplicate(
 	msg *message.Message,
 	metrics *telemetry.Inbox,
 	key inbox.Key,
 	firsts *delivery.Firsts,
+	logger watermill.LoggerAdapter,
+) error {
+	d := delivery.OfMessage(msg)
+	first := firsts.Of(key)
+	if first.DeadSeq != 0 {
+		d.SetSkippedAsCompensated(true)
+	}
+
+	if first.Conflict {
+		e := executorOf(msg)
+		if e != nil && e.recordFirstWarning(identity.LogIDReused.Event, key.Consumer) {
+			identity.LogIDReused.Log(logger, keyFields(key))
+		}
+	}
+
+	if !mustKeep(first, logger) {
+		reportSkipped(msg, metrics, key, first, logger)
+		return nil
+	}
+
+	err := conflictError(key, first, logger)
+	d.Halt(delivery.Halt{Reason: delivery.IDReused, Err: err, Key: key})
+	return Permanent(err)
+}
+
+// mustKeep reports whether a delivery conflicts with first, and the application has not accepted its loss.
+func mustKeep(first delivery.First, logger watermill.LoggerAdapter) bool {
+	return first.Conflict && !identity.LogIDReused.AcceptedBy(logger)
+}
+
+// conflictError returns the error of a message that conflicts with first. It names the ID, which the dead letter lacks.
+func conflictError(key inbox.Key, first delivery.First, logger watermill.LoggerAdapter) error {
+	err := identity.ErrIDReusedInHandler
+	if logline.PolicyOf(logger) == nil { // only package router and Chain have AcceptWarnings
+		err = identity.ErrIDReused
+	}
+	if first.DeadSeq != 0 {
+		err = fmt.Errorf("%w: %w", identity.ErrReusedCompensatedID, err)
+	}
+
+	return fmt.Errorf("message %q: %w", key.MessageID, err)
+}
+
+// reportSkipped records that a delivery is skipped as a duplicate of first, which can be the zero value. It sets the
+// delivery's outcome, increments the metric, marks the span and logs the reason.
+func reportSkipped(
+	msg *message.Message,
+	metrics *telemetry.Inbox,
+	key inbox.Key,
+	first delivery.First,
 	logger watermill.LoggerAdapter,
 ) {
 	ctx := msg.Context()
@@ -36,9 +90,7 @@ func reportDuplicate(
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
 	}
 
-	first := firsts.Of(key)
 	if identity.LogIfCompensated(logger, key, first) {
-		delivery.OfMessage(msg).SetSkippedAsCompensated(true)
 		return
 	}
 
@@ -48,6 +100,10 @@ func reportDuplicate(
 		fields["first_message_uuid"] = first.MessageID
 		fields["idempotency_key"] = key.IdempotencyKey
 		fields["tenant"] = key.Tenant
+	}
+
+	if first.Conflict {
+		fields["conflict"] = true
 	}
 
 	if first.Accepted {

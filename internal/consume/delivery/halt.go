@@ -1,11 +1,14 @@
 package delivery
 
+import "github.com/watermill-inbox/watermill-inbox/inbox"
+
 // A Halt ends the runs of a delivery, because another run could repeat or hide an effect. The inner stages fail every
 // later run with Err, and middleware.Attempts then stores the message as dead, without its dead hook. The halt is
 // recorded on the delivery, because the application's middlewares can replace or drop the error.
 type Halt struct {
 	Reason HaltReason
 	Err    error
+	Key    inbox.Key // is set for IDReused
 }
 
 // A HaltReason says why a delivery was halted.
@@ -18,6 +21,8 @@ const (
 	// CommittedAndFailed means that the handler has committed the transaction itself, and has then failed. The inbox
 	// would skip another run as a duplicate, and the application's middlewares would take that for a success.
 	CommittedAndFailed
+	// IDReused means that a different message has the ID of [Halt.Key].
+	IDReused
 )
 
 // Halt records h, unless the delivery is already halted. d may be nil.

@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
@@ -49,6 +50,12 @@ func LogIfCompensated(logger watermill.LoggerAdapter, key inbox.Key, first deliv
 // AsFirst returns c as the original of a duplicate.
 func (c *Compensated) AsFirst() delivery.First {
 	return delivery.First{MessageID: c.Key.MessageID, DeadSeq: c.Seq}
+}
+
+// ConflictsWith reports whether key belongs to a different message with the ID of c. Unlike another dead message, a
+// compensated one keeps its ID.
+func (c *Compensated) ConflictsWith(key inbox.Key) bool {
+	return knownid.Judge(knownid.Earlier{Key: c.Key}, key) == knownid.Conflict
 }
 
 // IsIDReusedBy reports whether a different message has arrived with the ID of c. Skipping that message would lose it,

@@ -97,8 +97,10 @@ func (o *Outages) reconcileError(d *delivery.Delivery, msg *message.Message, err
 
 	interrupted := isInterruption(runErr)
 
-	// Skipped duplicates can open a circuit breaker, as an outage can.
-	if interrupted || errors.Is(runErr, errCompensated) {
+	// Skipped duplicates and conflicts can open a circuit breaker, as an outage can.
+	halt := d.Halted()
+	isConflict := halt != nil && halt.Reason == delivery.IDReused
+	if interrupted || isConflict || errors.Is(runErr, errCompensated) {
 		o.recordIfOutage(d, runErr)
 	}
 

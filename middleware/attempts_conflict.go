@@ -1,0 +1,107 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+)
+
+// A conflict is a message whose ID belongs to a different message. It cannot run under that ID, and an ack would lose
+// it. This file stores it as a "reused-" dead letter, which an operator can replay or discard. The dead hook does not
+// run, because the message has not failed.
+//
+// [reportDuplicate] detects every conflict. Inside the application's middlewares, it halts the delivery, and
+// [executor.afterHalt] stores the message. The lookups outside them call [storeWriter.skip].
+
+// skip ends a delivery that must not run, because first has its ID or idempotency key. It returns nil if the delivery
+// can be acked.
+func (w storeWriter) skip(key inbox.Key, first delivery.First) error {
+	conflict := reportDuplicate(w.msg, w.metrics, key, firstsOf(key, first), w.cfg.Logger)
+	if conflict == nil {
+		return nil
+	}
+	return w.buryConflict(key, conflict)
+}
+
+// skipConflict is skip for a record that the store has rejected with [delivery.ErrConflict].
+func (w storeWriter) skipConflict(r identity.Record) error {
+	key := r.KeyToCompare()
+
+	// The store's writes ignore a provisional idempotency key, which can still show that the message is a duplicate.
+	if key.IdempotencyKey != "" && !r.Details.KeyConfirmed {
+		ctx, cancel := w.storeContext()
+		defer cancel()
+
+		if first, found := w.findOriginalByID(ctx, r); found {
+			return w.skip(key, first)
+		}
+	}
+
+	return w.skip(key, delivery.First{MessageID: key.MessageID, Conflict: true})
+}
+
+// buryConflict stores the message of key as a "reused-" dead letter. It returns nil if the delivery can be acked.
+func (w storeWriter) buryConflict(key inbox.Key, cause error) error {
+	row := w.record.ForConflict(key)
+	f := failure{kind: reusedID, cause: cause, attempts: 1}
+	res := writtenFailure{failure: f, disposition: decide(w.policy, f)}
+
+	d := w.record.Delivery
+	switch err := w.writeDead(row, res); {
+	case errors.Is(err, delivery.ErrDuplicate): // the ID is erased, or an operator has already replayed this message
+		reportSkipped(w.msg, w.metrics, key, delivery.First{}, w.cfg.Logger)
+	case err != nil:
+		w.logNotStored(err, row)
+		w.backoffs.beginUnacked(w.record.Key, w.policy.backoffBeyondLimit(f.attempts))
+		return fmt.Errorf("%w: store a message whose ID is reused: %w", inbox.ErrStore, err)
+	default:
+		d.SetOutcome(delivery.Failed, cause)
+		w.reportDead(row, res)
+	}
+
+	// The inbox subscriber would mark the row of a failed delivery as dead too. These outcomes make it finish the row,
+	// and delete the inbox row of an accepted message.
+	switch {
+	case w.record.Key.Claim != nil:
+		d.SetOutcome(delivery.Filtered, nil)
+	case d.Stored != nil:
+		d.SetOutcome(delivery.Duplicate, nil)
+	case w.advanceCount > 0: // the rest of the count can belong to the other message
+		w.revertAdvanceCount()
+	}
+
+	return nil
+}
+
+// findOriginalByID is like [job.findOriginal] for the ID of r. It ignores an original that has only the idempotency key
+// of r, because that key may be provisional, or the original may still die and free it.
+func (j *job) findOriginalByID(ctx context.Context, r identity.Record) (first delivery.First, found bool) {
+	key := r.KeyToCompare()
+	key.Claim = nil
+
+	// The key is part of the lookup, because it decides whether a message with this ID is the same one.
+	first, found = j.findOriginal(ctx, key)
+	if !found || key.IdempotencyKey == "" || first.MessageID == key.MessageID {
+		return first, found
+	}
+
+	key.IdempotencyKey = ""
+	withID, found := j.findOriginal(ctx, key)
+
+	// A processed key makes the message a duplicate, even if yet another message has its ID.
+	if withID.Conflict && r.Details.KeyConfirmed && !first.Accepted {
+		return first, true
+	}
+	return withID, found
+}
+
+// firstsOf returns the originals of a single delivery.
+func firstsOf(key inbox.Key, first delivery.First) *delivery.Firsts {
+	firsts := new(delivery.Firsts)
+	firsts.Add(key, first)
+	return firsts
+}
