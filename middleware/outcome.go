@@ -130,10 +130,10 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 			return nil, err
 		}
 
-		// Clear the outcome of an earlier run. RecordInnerResult then records this run as handled, duplicate or failed.
+		// Clear the outcome of an earlier run. recordResult then records that of this run.
 		d.SetOutcome(delivery.Unknown, nil)
 		err = errDidNotReturn // remains if next panics
-		defer func() { d.RecordInnerResult(err) }()
+		defer func() { err = recordResult(d, err) }()
 
 		return runUnacked(msg, next)
 	}
