@@ -38,16 +38,13 @@ func withContextDelay(ctx context.Context, envelopes []outboxstore.Envelope) []o
 	return envelopes
 }
 
-// withInheritedTenants returns the envelopes with the tenants that they inherit from the message whose handler calls
-// Accept. An envelope with a tenant or an idempotency key inherits none. A queue applies this rule when it appends a
-// message, but a [Memory] inserts the inbox rows before that, and needs the tenants for them. A [Store] does not call
-// withInheritedTenants, because its queue inserts the inbox rows too.
-func withInheritedTenants(ctx context.Context, envelopes []Envelope) []Envelope {
-	envelopes = slices.Clone(envelopes)
-	for i, e := range envelopes {
-		if e.Tenant == "" && e.IdempotencyKey == "" {
-			envelopes[i].Tenant = delivery.InheritedTenant(ctx, e.Message)
-		}
+// withInheritedTenant returns e with the tenant that it inherits from the message whose handler calls Accept. An
+// envelope with a tenant or an idempotency key inherits none. A queue applies this rule when it appends a message, but
+// a [Memory] inserts the inbox row before that, and needs the tenant for it. A [Store] does not call
+// withInheritedTenant, because its queue inserts the inbox rows too.
+func withInheritedTenant(ctx context.Context, e outboxstore.Envelope) outboxstore.Envelope {
+	if e.Tenant == "" && e.IdempotencyKey == "" {
+		e.Tenant = delivery.InheritedTenant(ctx, e.Message)
 	}
-	return envelopes
+	return e
 }

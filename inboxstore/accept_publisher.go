@@ -34,8 +34,8 @@ type PublisherConfig struct {
 // can replace a broker. Publish accepts each message for every consumer of its topic, in the unit
 // of work of the message's context.
 //
-// A duplicate is not an error, unless its payload differs from the stored message. Publish then
-// returns [outboxstore.ErrConflict].
+// A duplicate is not an error. If a different or canceled message has a message's ID, Publish returns
+// [outboxstore.ErrConflict], after it has stored the other messages and served the other consumers.
 //
 // The publisher treats a message that lacks its handler's context as [outboxstore.Store.Publisher] does.
 //
@@ -74,6 +74,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		}
 	}
 
+	var firstConflict error
 	for _, msg := range messages {
 		envelopes := make([]Envelope, len(consumers))
 		for i, consumer := range consumers {
@@ -86,19 +87,17 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 			}
 		}
 
-		results, err := p.accept(msg.Context(), envelopes)
-		if err != nil {
+		_, err := p.accept(msg.Context(), envelopes)
+		if err != nil && !errors.Is(err, outboxstore.ErrConflict) {
 			return err
 		}
 
-		for _, r := range results {
-			if r.Conflict {
-				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
-			}
+		if firstConflict == nil {
+			firstConflict = err
 		}
 	}
 
-	return nil
+	return firstConflict
 }
 
 // accept stores the envelopes in the transaction of ctx. It commits a separate transaction instead if there is none and

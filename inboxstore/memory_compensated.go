@@ -7,8 +7,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file skips the duplicates of a Memory's compensated messages: those whose dead hook has committed, and whose
@@ -98,67 +96,4 @@ func (d *memoryDedup) requireNotCompensated(r *record) error {
 		return ident.ErrCompensated
 	}
 	return nil
-}
-
-// memoryAcceptQueue is the queue for a call of Accept. Unlike a replay, which appends to the same queue, it skips a
-// message that has the ID of a compensated one. If that ID's hook is still running, the message is stored, and its
-// delivery is skipped instead.
-type memoryAcceptQueue struct{ *memoryQueue }
-
-func (q memoryAcceptQueue) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
-	results := make([]outboxstore.Result, len(envelopes))
-	var others []outboxstore.Envelope
-	var positions []int // the position in envelopes of each element of others
-
-	for i, e := range envelopes {
-		dead := q.compensatedByID(consumer, e.Message.UUID)
-		if dead == nil {
-			others = append(others, e)
-			positions = append(positions, i)
-			continue
-		}
-
-		results[i] = compensatedResult(ctx, dead, e)
-		if results[i].Conflict {
-			if err := q.storeReusedAfterCommit(ctx, consumer, e); err != nil {
-				return nil, err
-			}
-		}
-	}
-
-	appended, err := q.memoryQueue.appendStored(ctx, consumer, others)
-	for n, result := range appended {
-		results[positions[n]] = result
-	}
-
-	return results, err
-}
-
-// compensatedByID returns the compensated message with the given ID, or nil. It also returns nil if the ID has an inbox
-// row, because a later message with that ID is then accepted or processed.
-func (q memoryAcceptQueue) compensatedByID(consumer, id string) *ident.Compensated {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-
-	key := inbox.Key{Consumer: consumer, MessageID: id}
-	if q.dedup.rowOf(key).isProcessedOrAccepted() {
-		return nil
-	}
-
-	var noClaim *rowClaim
-	return q.dedup.compensated(key, noClaim)
-}
-
-// storeReusedAfterCommit stores e as a "reused-" dead letter if the transaction of ctx commits.
-func (q memoryAcceptQueue) storeReusedAfterCommit(ctx context.Context, consumer string, e outboxstore.Envelope) error {
-	r := newDeadRecord(reusedLetter(consumer, e), callOptions{Details: delivery.Details{UUID: e.Message.UUID}})
-
-	return uow.AfterCommit(ctx, func() {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-
-		if isReplayed := q.dedup.rowOf(r.key).isProcessedOrAccepted(); !isReplayed {
-			q.records.markDead(r, r.envelope())
-		}
-	})
 }

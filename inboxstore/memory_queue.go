@@ -40,6 +40,7 @@ type memoryAccepted struct {
 	erased   bool  // Erase has removed the content
 	stripped bool  // only the flags remain, because the content is purged or was never stored
 	replayed bool  // the message has been dead
+	mustRun  bool  // the message has failed in its handler, or has been dead; see [delivery.Stored.MustRun]
 
 	// fencedBy is the open transaction of the message's handler, or nil. Its commit marks the message as processed,
 	// and the message cannot be claimed or changed until it ends.

@@ -1,14 +1,16 @@
 package inboxstore
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -24,12 +26,22 @@ func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, e
 		return nil, err
 	}
 
+	results, err := m.accept(ctx, envelopes)
+	if err != nil {
+		return nil, err
+	}
+
+	return results, rejectConflicts(ctx, envelopes, results)
+}
+
+// accept implements [Memory.Accept], but reports conflicts only in its results.
+func (m *Memory) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	// Accept writes in the transaction of ctx, and fails here if there is none.
 	if _, err := m.work.Conn(ctx); err != nil {
 		lostcontext.RejectIfLost(ctx, m.work, err)
 		return nil, err
 	}
-	return accept(ctx, memoryAcceptQueue{&m.queue}, withInheritedTenants(ctx, envelopes))
+	return accept(ctx, &m.queue, envelopes)
 }
 
 // AcceptOwn behaves like [Store.AcceptOwn].
@@ -40,14 +52,14 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 
 	// Detach hides any transaction in ctx, so that the messages commit regardless of its outcome.
 	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
-		results, err = m.Accept(ctx, envelopes...)
+		results, err = m.accept(ctx, envelopes)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	return results, nil
+	return results, rejectConflicts(ctx, envelopes, results)
 }
 
 // validateEnvelopes checks envelopes without storing them, so that Accept can reject a call before it writes any.
@@ -55,93 +67,152 @@ func (q *memoryQueue) validateEnvelopes(envelopes []outboxstore.Envelope) error 
 	return q.forConsumer(validationQueue).CheckEnvelopes(envelopes...)
 }
 
+// A memorySlot is one envelope of a call of Accept.
+type memorySlot struct {
+	envelope outboxstore.Envelope // with its inherited tenant
+	key      inbox.Key            // of its inbox row
+	compared inbox.Key            // key without an inherited tenant
+	repeatOf *memorySlot          // the earlier slot of the call with its ID or idempotency key, or nil
+	row      *memoryRow           // the inbox row that it has inserted, or nil
+	result   outboxstore.Result
+}
+
 // appendStored inserts an inbox row for each new message, and appends it to the consumer's queue, in the transaction
-// of ctx. It returns one result per envelope, in the order of envelopes. A duplicate changes nothing.
+// of ctx. It returns one result per envelope, in the order of envelopes. A duplicate or a conflict changes nothing.
 func (q *memoryQueue) appendStored(
 	ctx context.Context,
 	consumer string,
 	envelopes []outboxstore.Envelope,
 ) ([]outboxstore.Result, error) {
-	conn, err := q.work.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
+	slots, distinct := newMemorySlots(ctx, consumer, envelopes)
 
-	keys, firstOccurrence, distinct := findRepeats(consumer, envelopes)
-
-	// Insert or find the inbox row of each distinct envelope. An inserted row stays locked until the commit, so all
-	// calls insert in the same order, or two of them could deadlock.
-	slices.SortFunc(distinct, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
-	rows := make([]*memoryRow, len(envelopes))
-	var fresh []int // the indexes of the new messages
-	for _, i := range distinct {
-		rows[i] = q.substituteRowOfRetry(keys[i])
-		if rows[i] != nil {
+	// An inserted row stays locked until the commit, so all calls insert in the same order, or two of them could deadlock.
+	slices.SortFunc(distinct, func(a, b *memorySlot) int { return compareKeys(a.key, b.key) })
+	for _, slot := range distinct {
+		// If the ID's dead hook is still running, the message is stored, and its delivery is skipped instead.
+		if dead := q.compensatedByID(slot.key); dead != nil {
+			slot.result = compensatedResult(ctx, dead, slot.envelope, compareWithCompensated(dead, slot.compared))
 			continue
 		}
 
-		row, outcome, err := q.dedup.insertOrWait(ctx, conn, keys[i])
-		if err != nil {
+		if err := q.insertOrCompare(ctx, slot); err != nil {
 			return nil, err
-		}
-
-		rows[i] = row
-		if outcome == inbox.Fresh {
-			fresh = append(fresh, i)
 		}
 	}
 
-	results := make([]outboxstore.Result, len(envelopes))
-	if err := q.appendFresh(ctx, consumer, envelopes, fresh, rows, results); err != nil {
+	if err := q.appendFresh(ctx, consumer, slots); err != nil {
 		return nil, err
 	}
 
-	q.mu.Lock()
-	defer q.mu.Unlock()
-
-	for i, e := range envelopes {
-		isDuplicate := results[i].Outcome == 0 // appendFresh has set the outcome of each new message
-		if isDuplicate {
-			results[i] = duplicateResult(rows[firstOccurrence[i]], e)
+	results := make([]outboxstore.Result, len(slots))
+	for i, slot := range slots {
+		if slot.row != nil {
+			if err := q.takeIDFromDead(ctx, slot); err != nil {
+				return nil, err
+			}
 		}
+		if slot.repeatOf != nil {
+			slot.result = q.repeatResult(slot)
+		}
+		results[i] = slot.result
 	}
 
 	return results, nil
 }
 
-// findRepeats finds the envelopes that have the ID or idempotency key of an earlier one. For each envelope, it returns
-// its key and the index of its first occurrence. distinct holds the indexes of the envelopes that repeat none.
-func findRepeats(consumer string, envelopes []outboxstore.Envelope) (keys []inbox.Key, firstOccurrence, distinct []int) {
-	keys = make([]inbox.Key, len(envelopes))
-	firstOccurrence = make([]int, len(envelopes))
-	seen := map[identity]int{}
-	for i, e := range envelopes {
-		keys[i] = inbox.Key{
-			Consumer:       consumer,
-			MessageID:      e.Message.UUID,
-			Tenant:         e.Tenant,
-			IdempotencyKey: e.IdempotencyKey,
-		}
-		firstOccurrence[i] = i
-		for _, id := range identities(keys[i]) {
-			if first, repeats := seen[id]; repeats {
-				firstOccurrence[i] = first
-				break
+// appendReplayed is like appendStored for a dead message that an operator replays. key is that of the dead letter,
+// whose digest an edit has not changed.
+func (q *memoryQueue) appendReplayed(ctx context.Context, key inbox.Key, e outboxstore.Envelope) (outboxstore.Result, error) {
+	slot := &memorySlot{envelope: e, key: key, compared: key}
+	if err := q.insertOrCompare(ctx, slot); err != nil {
+		return outboxstore.Result{}, err
+	}
+	if slot.row == nil {
+		return slot.result, nil
+	}
+
+	if err := q.appendFresh(ctx, key.Consumer, []*memorySlot{slot}); err != nil {
+		return outboxstore.Result{}, err
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	slot.row.accepted.mustRun = true
+	return slot.result, nil
+}
+
+// newMemorySlots returns a slot for each envelope, and separately those that repeat no earlier envelope.
+func newMemorySlots(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) (slots, distinct []*memorySlot) {
+	seen := map[identity]*memorySlot{}
+	for _, e := range envelopes {
+		slot := &memorySlot{envelope: withInheritedTenant(ctx, e), compared: comparedKey(consumer, e)}
+		slot.key = slot.compared
+		slot.key.Tenant = slot.envelope.Tenant
+		slots = append(slots, slot)
+
+		// The idempotency key comes last, and so takes precedence.
+		for _, id := range identities(slot.key) {
+			if first := seen[id]; first != nil {
+				slot.repeatOf = first
 			}
+		}
+		if slot.repeatOf != nil {
+			continue
 		}
 
-		if firstOccurrence[i] == i {
-			distinct = append(distinct, i)
-			for _, id := range identities(keys[i]) {
-				seen[id] = i
-			}
+		distinct = append(distinct, slot)
+		for _, id := range identities(slot.key) {
+			seen[id] = slot
 		}
 	}
 
-	return keys, firstOccurrence, distinct
+	return slots, distinct
 }
 
-// substituteRowOfRetry lets Accept treat a message in the retry queue as a duplicate. Such a message has no
+// compensatedByID returns the compensated message with the ID of key, or nil. It also returns nil if key has an inbox
+// row, because a later message with its ID or idempotency key is then accepted or processed.
+func (q *memoryQueue) compensatedByID(key inbox.Key) *ident.Compensated {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if q.dedup.rowOf(key).isProcessedOrAccepted() {
+		return nil
+	}
+
+	var noClaim *rowClaim
+	return q.dedup.compensated(inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}, noClaim)
+}
+
+// insertOrCompare inserts the inbox row of a new message, and sets slot.row. For a known ID or idempotency key, it sets
+// slot.result instead.
+func (q *memoryQueue) insertOrCompare(ctx context.Context, slot *memorySlot) error {
+	conn, err := q.work.Conn(ctx)
+	if err != nil {
+		return err
+	}
+
+	row := q.substituteRowOfRetry(slot.key)
+	if row == nil {
+		var outcome inbox.Outcome
+		row, outcome, err = q.dedup.insertOrWait(ctx, conn, slot.key)
+		if err != nil {
+			return err
+		}
+		if outcome == inbox.Fresh {
+			slot.row = row
+			return nil
+		}
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	slot.result = knownResult(row, slot.compared)
+	return nil
+}
+
+// substituteRowOfRetry lets Accept compare a message with one in the retry queue. Such a message has no
 // inbox row, so substituteRowOfRetry returns a substitute row that is not stored. It returns nil if the message
 // is not in the retry queue or does have an inbox row.
 func (q *memoryQueue) substituteRowOfRetry(key inbox.Key) *memoryRow {
@@ -154,26 +225,21 @@ func (q *memoryQueue) substituteRowOfRetry(key inbox.Key) *memoryRow {
 	return &memoryRow{key: r.key, accepted: &memoryAccepted{envelope: r.envelope(), seq: r.seq}}
 }
 
-// appendFresh appends the envelopes at the indexes in fresh to the consumer's queue, in index order, and
-// fills in their rows and results.
-func (q *memoryQueue) appendFresh(
-	ctx context.Context,
-	consumer string,
-	envelopes []outboxstore.Envelope,
-	fresh []int,
-	rows []*memoryRow,
-	results []outboxstore.Result,
-) error {
-	// fresh is in lock order. Sorting restores the caller's order, in which messages with one ordering key must run.
-	slices.Sort(fresh)
-	freshEnvelopes := make([]outboxstore.Envelope, len(fresh))
-	for n, i := range fresh {
-		freshEnvelopes[n] = envelopes[i]
+// appendFresh appends the envelopes of the slots that have inserted a row to the consumer's queue, and sets their
+// results. slots is in the caller's order, in which messages with one ordering key must run.
+func (q *memoryQueue) appendFresh(ctx context.Context, consumer string, slots []*memorySlot) error {
+	var fresh []*memorySlot
+	var envelopes []outboxstore.Envelope
+	for _, slot := range slots {
+		if slot.row != nil {
+			fresh = append(fresh, slot)
+			envelopes = append(envelopes, slot.envelope)
+		}
 	}
 
 	// The envelopes already have their final tenants. Without WithoutTenant, a message that has none would inherit
 	// that of the calling handler's message, which is wrong if the handler replays an unrelated dead message.
-	stored, err := q.forConsumer(consumer).Append(delivery.WithoutTenant(ctx), freshEnvelopes...)
+	stored, err := q.forConsumer(consumer).Append(delivery.WithoutTenant(ctx), envelopes...)
 	if err != nil {
 		return err
 	}
@@ -181,9 +247,9 @@ func (q *memoryQueue) appendFresh(
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	for n, i := range fresh {
-		results[i] = stored[n]
-		rows[i].accepted = &memoryAccepted{envelope: copyEnvelope(envelopes[i]), seq: stored[n].Seq}
+	for n, slot := range fresh {
+		slot.result = stored[n]
+		slot.row.accepted = &memoryAccepted{envelope: copyEnvelope(slot.envelope), seq: stored[n].Seq}
 
 		// A message that later enters the retry queue saves this row number as its lastAcceptedSeq. It then waits for
 		// the accepted messages up to that number that have its ordering key.
@@ -193,26 +259,69 @@ func (q *memoryQueue) appendFresh(
 	return nil
 }
 
+// takeIDFromDead handles the dead letter, if any, that has the ID of the new message in slot. A duplicate runs in its
+// place. For a different message, the dead letter moves to its "reused-" ID when the transaction of ctx commits.
+func (q *memoryQueue) takeIDFromDead(ctx context.Context, slot *memorySlot) error {
+	id := messageIdentityOf(slot.key)
+
+	q.mu.Lock()
+	verdict := knownid.Unrelated
+	if dead := q.records.dead[id]; dead != nil {
+		verdict = knownid.Judge(knownid.Earlier{Key: dead.key, Dead: true}, slot.compared)
+	}
+	slot.row.accepted.mustRun = verdict == knownid.Duplicate
+	q.mu.Unlock()
+
+	if verdict != knownid.BesideDead {
+		return nil
+	}
+
+	// Callbacks run in reverse order, so the dead letter moves before a subscriber can claim the new message.
+	return uow.AfterCommit(ctx, func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+
+		if q.records.dead[id] != nil { // an operator may have discarded it
+			q.records.moveDeadToReusedID(id)
+		}
+	})
+}
+
+// repeatResult returns the result of a slot that has the ID or idempotency key of an earlier slot.
+func (q *memoryQueue) repeatResult(slot *memorySlot) outboxstore.Result {
+	first := slot.repeatOf
+	if first.row == nil {
+		return withMatch(first.result, backend.Of(first.result).Repeat(slot.compared))
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return knownResult(first.row, slot.compared)
+}
+
 // compareKeys defines the order in which inbox rows are inserted, and thus locked. A message
 // with an idempotency key is sorted by that key, because its duplicates can have different IDs.
 func compareKeys(a, b inbox.Key) int {
 	return compareInsertOrder(identities(a), identities(b))
 }
 
-// duplicateResult returns the Accept result for the envelope given, which is a duplicate of the message in
-// row.
-func duplicateResult(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
-	// There is no payload to return or compare if the original came from a broker, or its content was erased or
-	// purged.
-	if row.accepted == nil || row.accepted.erased || row.accepted.stripped {
-		return duplicateWithoutContent(row.key)
+// knownResult returns the Accept result for the message later, which has the ID or idempotency key of row. The caller
+// holds the lock.
+func knownResult(row *memoryRow, later inbox.Key) outboxstore.Result {
+	earlier := knownid.Earlier{Key: row.key}
+	result := duplicateWithoutContent(row.key)
+
+	// A message that came from a broker has no content to return, and neither has one that was erased or purged.
+	if accepted := row.accepted; accepted != nil {
+		earlier.Canceled = accepted.canceled
+		earlier.Erased = accepted.erased
+		if !accepted.erased && !accepted.stripped {
+			result.Envelope = copyEnvelope(accepted.envelope)
+			result.Seq = accepted.seq
+		}
 	}
-	return outboxstore.Result{
-		Outcome:  outboxstore.AlreadyEnqueued,
-		Envelope: copyEnvelope(row.accepted.envelope),
-		Seq:      row.accepted.seq,
-		Conflict: !bytes.Equal(row.accepted.envelope.Message.Payload, given.Message.Payload),
-	}
+
+	return withMatch(result, knownid.Compare(earlier, later))
 }
 
 // copyEnvelope returns e with a separate message, so that the application and the store cannot change each other's data.

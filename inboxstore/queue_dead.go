@@ -6,13 +6,15 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file decides what Accept does with a message whose ID has a dead letter. The new message replaces that row,
-// unless the dead message is compensated, which means that its dead hook has committed.
+// This file decides what Accept does with a message whose ID has a dead letter. A duplicate replaces that row, and
+// a different message moves it to a "reused-" ID. Neither is stored if the dead message is compensated, which means
+// that its dead hook has committed.
 //
 // The append statement cannot decide that, because it may wait for the transaction that runs the hook, and would not
 // see its result. It therefore inserts only the inbox row of such a message, and reports a duplicate without content.
@@ -20,7 +22,7 @@ import (
 
 // appendOverDead appends envelopes to the consumer's queue, and then resolves those whose IDs have dead letters.
 func (s *sqlQueue) appendOverDead(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
-	results, err := s.forConsumer(consumer).Append(ctx, envelopes...)
+	results, err := s.forConsumer(consumer).Insert(ctx, envelopes)
 	if err != nil {
 		return nil, err
 	}
@@ -33,26 +35,14 @@ func (s *sqlQueue) appendOverDead(ctx context.Context, consumer string, envelope
 		return results, nil
 	}
 
-	var repeated []int
-	err = s.db.WithoutScansThenRestore(func(ctx context.Context) (err error) {
-		repeated, err = s.resolveDead(ctx, consumer, deadIDs, envelopes, results)
-		return err
+	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
+		return s.resolveDead(ctx, consumer, deadIDs, envelopes, results)
 	})(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	remaining := make([]outboxstore.Envelope, len(repeated))
-	for n, i := range repeated {
-		remaining[n] = envelopes[i]
-	}
-
-	appended, err := s.forConsumer(consumer).Append(ctx, remaining...)
-	for n, result := range appended {
-		results[repeated[n]] = result
-	}
-
-	return results, err
+	return results, nil
 }
 
 // findUnstoredIDs returns the IDs for which an append has inserted only an inbox row, because it has found a dead row.
@@ -97,33 +87,40 @@ func (s *sqlQueue) isAcceptedButUnstored(ctx context.Context, consumer, id strin
 	return inboxState == inboxAccepted, err
 }
 
-// resolveDead deletes the new inbox rows of deadIDs. It corrects the result of each envelope that duplicates a
-// compensated message, and deletes the other dead rows. It returns the positions of the envelopes to append again.
+// A deadID is the ID of a dead letter, for which an append has inserted only an inbox row.
+type deadID struct {
+	compensated *ident.Compensated // nil if the ID is free
+	first       knownid.Match      // of the first envelope with the ID, and the dead letter
+}
+
+// resolveDead corrects the results of the envelopes that have one of ids, and stores those whose ID is free.
 func (s *sqlQueue) resolveDead(
 	ctx context.Context,
 	consumer string,
-	deadIDs []string,
+	ids []string,
 	envelopes []outboxstore.Envelope,
 	results []outboxstore.Result,
-) (repeated []int, err error) {
-	compensated := map[string]*ident.Compensated{}
+) error {
+	dead := map[string]deadID{}
 	removed := map[string]bool{}
-	for _, id := range deadIDs {
-		compensated[id], err = s.deleteUnlessCompensated(ctx, consumer, id)
-		if err != nil {
-			return nil, err
-		}
-		removed[id] = compensated[id] == nil
-	}
+	var repeated []int // the positions of the envelopes to append again
 
 	// A result has the ID of the envelope's original, so the envelopes that repeat another one follow it.
 	for i, r := range results {
 		id := r.Envelope.Message.UUID
-		if dead := compensated[id]; dead != nil {
-			results[i], err = s.skipCompensated(ctx, dead, envelopes[i])
+		key := comparedKey(consumer, envelopes[i])
+
+		if _, resolved := dead[id]; !resolved && slices.Contains(ids, id) {
+			found, err := s.freeUnlessCompensated(ctx, key)
 			if err != nil {
-				return nil, err
+				return err
 			}
+			dead[id] = found
+			removed[id] = found.compensated == nil
+		}
+
+		if found := dead[id]; found.compensated != nil {
+			results[i] = compensatedResult(ctx, found.compensated, envelopes[i], found.first.Repeat(key))
 			continue
 		}
 
@@ -132,7 +129,7 @@ func (s *sqlQueue) resolveDead(
 		wouldOvertake := len(repeated) > 0 && r.Outcome == outboxstore.Enqueued && r.Envelope.OrderingKey != ""
 		if wouldOvertake {
 			if err := s.deleteAccepted(ctx, consumer, id); err != nil {
-				return nil, err
+				return err
 			}
 			removed[id] = true
 		}
@@ -142,23 +139,86 @@ func (s *sqlQueue) resolveDead(
 		}
 	}
 
-	return repeated, nil
+	remaining := make([]outboxstore.Envelope, len(repeated))
+	for n, i := range repeated {
+		remaining[n] = envelopes[i]
+	}
+
+	appended, err := s.forConsumer(consumer).Insert(ctx, remaining)
+	if err != nil {
+		return err
+	}
+
+	for n, r := range appended {
+		results[repeated[n]] = r
+
+		replacesDead := r.Outcome == outboxstore.Enqueued && dead[r.Envelope.Message.UUID].first.Verdict == knownid.Duplicate
+		if replacesDead {
+			if _, err := s.db.Exec(ctx, "inherit_must_run", r.Seq); err != nil {
+				return err
+			}
+		}
+	}
+
+	return nil
 }
 
-// deleteUnlessCompensated deletes the new inbox row of a dead message's ID. It returns the dead letter if that message
-// is compensated, and otherwise deletes it too.
-func (s *sqlQueue) deleteUnlessCompensated(ctx context.Context, consumer, id string) (*ident.Compensated, error) {
+// freeUnlessCompensated deletes the new inbox row of key, whose ID has a dead letter. Unless that message is
+// compensated, it also deletes the dead letter if key duplicates it, and otherwise moves it to its "reused-" ID.
+func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (deadID, error) {
 	var noClaim *rowClaim
-	dead, err := s.dedup.readCompensated(ctx, inbox.Key{Consumer: consumer, MessageID: id}, noClaim)
+	compensated, err := s.dedup.readCompensated(ctx, inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}, noClaim)
+	if err != nil {
+		return deadID{}, err
+	}
+	if compensated != nil {
+		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
+		return deadID{compensated: compensated, first: compareWithCompensated(compensated, key)}, err
+	}
+
+	row, err := s.lockDead(ctx, key)
+	if err != nil {
+		return deadID{}, err
+	}
+
+	var match knownid.Match
+	if row != nil {
+		match = knownid.Compare(knownid.Earlier{Key: row.key, Dead: true}, key)
+	}
+	if match.Verdict == knownid.BesideDead {
+		if err := s.moveDeadToReusedID(ctx, row.seq); err != nil {
+			return deadID{}, err
+		}
+	}
+
+	return deadID{first: match}, s.deleteAccepted(ctx, key.Consumer, key.MessageID)
+}
+
+// lockDead locks and returns the dead row with the ID of key. It returns nil if an operator has discarded that row
+// since the append.
+func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error) {
+	var seq int64
+	var payload []byte
+	found, err := s.db.Row(ctx, "find_unprocessed", []any{key.Consumer, key.MessageID}, &seq, new(string), &payload, new(string))
 	if err != nil {
 		return nil, err
 	}
-	if dead == nil {
-		return nil, s.deleteAccepted(ctx, consumer, id)
+	if !found {
+		return nil, nil
 	}
 
-	_, err = s.db.Exec(ctx, stmtDeleteInboxRow, consumer, id)
-	return dead, err
+	row, err := s.intakes.lockUnleased(ctx, seq)
+	if err != nil {
+		return nil, err
+	}
+	if row == nil {
+		return nil, nil
+	}
+
+	if row.key.Digest == 0 && !row.origin.Edited { // an earlier release has stored the row
+		row.key.Digest = knownid.Digest(key.MessageID, payload, row.message.Metadata)
+	}
+	return row, nil
 }
 
 // deleteAccepted deletes a message's inbox row, and its row in the consumer's own queue.
@@ -171,16 +231,6 @@ func (s *sqlQueue) deleteAccepted(ctx context.Context, consumer, id string) erro
 	return err
 }
 
-// skipCompensated returns the result of an envelope that has the ID or idempotency key of a compensated message. If
-// the envelope is a different message, skipCompensated stores it as a "reused-" dead letter.
-func (s *sqlQueue) skipCompensated(ctx context.Context, dead *ident.Compensated, e outboxstore.Envelope) (outboxstore.Result, error) {
-	result := compensatedResult(ctx, dead, e)
-	if !result.Conflict {
-		return result, nil
-	}
-	return result, s.storeReused(ctx, dead.Key.Consumer, e)
-}
-
 // storeReused stores e as a "reused-" dead letter, in the transaction of ctx.
 func (s *sqlQueue) storeReused(ctx context.Context, consumer string, e outboxstore.Envelope) error {
 	err := s.insertDead(ctx, reusedLetter(consumer, e), delivery.Details{UUID: e.Message.UUID})
@@ -190,26 +240,29 @@ func (s *sqlQueue) storeReused(ctx context.Context, consumer string, e outboxsto
 	return err
 }
 
-// compensatedResult returns the Accept result for an envelope that duplicates a compensated message. Its Conflict is
-// set if the envelope is a different message with the same ID. compensatedResult also reports the original through
-// [delivery.FirstsIn].
-func compensatedResult(ctx context.Context, dead *ident.Compensated, e outboxstore.Envelope) outboxstore.Result {
-	key := envelopeKey(dead.Key.Consumer, e)
-	delivery.FirstsIn(ctx).Add(key, dead.AsFirst())
+// compareWithCompensated judges key by a compensated message. Unlike another dead message, it keeps its ID.
+func compareWithCompensated(dead *ident.Compensated, key inbox.Key) knownid.Match {
+	return knownid.Compare(knownid.Earlier{Key: dead.Key}, key)
+}
+
+// compensatedResult returns the Accept result for an envelope that has the ID or idempotency key of a compensated
+// message. It also reports the original of a duplicate through [delivery.FirstsIn].
+func compensatedResult(ctx context.Context, dead *ident.Compensated, e outboxstore.Envelope, match knownid.Match) outboxstore.Result {
+	if match.Verdict == knownid.Duplicate {
+		delivery.FirstsIn(ctx).Add(envelopeKey(dead.Key.Consumer, e), dead.AsFirst())
+	}
 
 	result := duplicateWithoutContent(dead.Key)
 	result.Envelope.Message.Payload = dead.Payload
 	result.Seq = dead.Seq
-	result.Conflict = dead.IsIDReusedBy(key, e.Message.Payload)
-
-	return result
+	return withMatch(result, match)
 }
 
 // reusedLetter returns the dead letter for an envelope whose ID belongs to a compensated message.
 func reusedLetter(consumer string, e outboxstore.Envelope) inbox.Dead {
 	return inbox.Dead{
 		Consumer:       consumer,
-		MessageID:      ident.ReusedID(envelopeKey(consumer, e), e.Message.Payload),
+		MessageID:      ident.ReusedID(comparedKey(consumer, e)),
 		Tenant:         e.Tenant,
 		IdempotencyKey: e.IdempotencyKey,
 		Topic:          e.Topic,
@@ -218,9 +271,4 @@ func reusedLetter(consumer string, e outboxstore.Envelope) inbox.Dead {
 		Error:          ident.ErrReusedCompensatedID.Error(),
 		Attempts:       1,
 	}
-}
-
-// envelopeKey returns the key under which consumer deduplicates e.
-func envelopeKey(consumer string, e outboxstore.Envelope) inbox.Key {
-	return inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
 }

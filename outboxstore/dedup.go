@@ -15,7 +15,7 @@ import (
 // dedup_insert.go.
 //
 // An envelope collides if the insert skips it, because a stored row has its ID or idempotency key. It is then a
-// duplicate. Only some duplicates are also conflicts; see [Result.Conflict].
+// duplicate or a conflict; see dedup_conflict.go.
 
 // sqlDedup appends messages, and detects duplicates and conflicts.
 type sqlDedup struct {
@@ -43,8 +43,8 @@ const (
 	// Enqueued means that a new row was inserted. It becomes visible to other transactions on
 	// commit.
 	Enqueued Outcome = iota + 1
-	// AlreadyEnqueued means that the message is a duplicate of a message in the outbox, which may
-	// or may not have been published yet.
+	// AlreadyEnqueued means that no row was inserted, because the outbox has a message with the same
+	// ID or idempotency key. That message may or may not have been published yet.
 	AlreadyEnqueued
 )
 
@@ -59,23 +59,20 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
-// Result is the result of appending one envelope. The Append methods report a conflict here instead
-// of returning [ErrConflict].
+// Result is the result of appending one envelope.
 type Result struct {
 	Outcome Outcome
 	// Envelope is the caller's envelope, with the same Message pointer and any inherited tenant, if a
-	// new row was inserted. For a duplicate, it is the envelope that was stored earlier.
+	// new row was inserted. Otherwise it is the envelope that was stored earlier.
 	Envelope Envelope
 	// Seq is the row's sequence number. Rows with the same ordering key are published in Seq order.
 	Seq int64
-	// Conflict is true if the envelope is a duplicate and its payload differs from the stored
-	// payload. It is also true if the stored message was canceled, because neither message is then
-	// published. An erased payload is not compared.
+	// Conflict is true if the envelope is a cause of the call's [ErrConflict]. It was not stored, and
+	// will not be published.
 	Conflict bool
 
-	// These describe the stored row of a duplicate. [appendFailingOnConflict] names a cancellation as the cause of its
-	// ErrConflict.
-	canceled, erased bool
+	matchHandle
+	canceled bool
 }
 
 // Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
@@ -84,10 +81,13 @@ type Result struct {
 //
 // Append logs a lost context as [Store.Publisher] does, but it also fails in a dry run.
 //
-// An envelope is a duplicate if the outbox has a message with the same topic and ID, or with the
-// same tenant and idempotency key. A duplicate is not an error: its result is [AlreadyEnqueued] and
-// contains the stored message. The same applies to an envelope that duplicates an earlier envelope
-// of the same call. A duplicate of a canceled message is never published; see [Result.Conflict].
+// An envelope is a duplicate if the outbox has a message with the same tenant and idempotency key,
+// or with the same topic, ID, payload and metadata entry "name". A duplicate is not an error: its
+// result is [AlreadyEnqueued] and contains the stored message. The same applies to an envelope that
+// duplicates an earlier envelope of the same call.
+//
+// If a different or canceled message has an envelope's ID, Append returns [ErrConflict] together
+// with all results. It has then inserted the other envelopes, and the transaction remains usable.
 //
 // At Read Committed, a duplicate leaves the transaction usable. At stricter isolation levels, a
 // duplicate of a row that was committed after the transaction's snapshot causes a serialization
@@ -100,12 +100,18 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return s.dedup.append(ctx, envelopes)
+
+	results, err := s.dedup.append(ctx, envelopes)
+	if err != nil {
+		return nil, err
+	}
+
+	return results, rejectConflicts(ctx, envelopes, results)
 }
 
-// append implements [Store.Append] in the transaction of ctx. If it inserts a row, it also registers a commit hook
-// that wakes the forwarders.
-func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
+// append implements [Store.Append] in the transaction of ctx, but reports conflicts only in its results. If it inserts
+// a row, it also registers a commit hook that wakes the forwarders.
+func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, error) {
 	if _, err := d.db.Work().Conn(ctx); err != nil { // ctx carries no usable transaction
 		lostcontext.RejectIfLost(ctx, d.db.Work(), err)
 		return nil, err
@@ -113,7 +119,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 
 	// Apply what the envelopes inherit from the context: a delay of Watermill's delay package, and the tenant of the
 	// incoming message. Both must be validated too.
-	envelopes = withInheritedTenants(ctx, withDelays(ctx, envelopes))
+	envelopes := withInheritedTenants(ctx, withDelays(ctx, given))
 	if err := d.validateEnvelopes(ctx, envelopes); err != nil {
 		return nil, err
 	}
@@ -123,7 +129,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 
 	// Of several envelopes with the same ID or idempotency key, only the first is inserted. resolveRepeats gives the
 	// others their results after the loop.
-	b := newAppendBatch(envelopes, d.table.isOutbox())
+	b := newAppendBatch(given, envelopes, d.table.isOutbox())
 	remaining := b.uniqueSlots
 	for try := 0; len(remaining) > 0; try++ {
 		if try == maxInsertAttempts {
@@ -135,7 +141,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainSeqConflict(err))
 		}
 
-		// Read the rows that the envelopes collided with, and record those envelopes as duplicates. If such a row has
+		// Read the rows that the envelopes collided with, and judge those envelopes by them. If such a row has
 		// since been purged or rolled back, the next iteration inserts the envelope again.
 		remaining, err = d.resolveCollisions(ctx, b, collided)
 		if err != nil {
@@ -154,6 +160,15 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 	return b.results, nil
 }
 
+// lookUp returns the result that e would get if the table has a message with its ID or idempotency key. Otherwise the
+// result has no Outcome. It stores nothing.
+func (d *sqlDedup) lookUp(ctx context.Context, e Envelope) (Result, error) {
+	given := []Envelope{e}
+	b := newAppendBatch(given, given, d.table.isOutbox())
+	err := d.findKnownRows(ctx, b.wireDedupKeys(b.uniqueSlots), b.recordKnown)
+	return b.results[0], wrap("look up a message", err)
+}
+
 // validateEnvelopes validates envelopes against the table's limits.
 //
 // It skips a single inbox message that has a delivery header, the metadata entry in which the inbox records the
@@ -170,7 +185,8 @@ func (d *sqlDedup) validateEnvelopes(ctx context.Context, envelopes []Envelope) 
 }
 
 // AppendTx is like [Store.Append], but uses the caller's transaction tx, such as a *sql.Tx or
-// *sqlx.Tx. AppendTx never commits tx. On an error, it rolls back only its own inserts.
+// *sqlx.Tx. AppendTx never commits tx. On an error other than [ErrConflict], it rolls back its own
+// inserts, and nothing else.
 //
 // The library cannot observe the caller's commit. On PostgreSQL, notifications wake the forwarders
 // if it follows promptly. Otherwise they find the rows by polling.
@@ -183,12 +199,16 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 		results, err = s.dedup.append(ctx, envelopes)
 		return err
 	})
-	return results, err
+	if err != nil {
+		return nil, err
+	}
+
+	return results, rejectConflicts(ctx, envelopes, results)
 }
 
 // AppendOwn is like [Store.Append], but uses a new transaction and ignores any transaction in ctx.
-// If it returns a nil error, the rows are committed. It retries after a serialization failure or a
-// deadlock.
+// If it returns nil or [ErrConflict], the new rows are committed. It retries after a serialization
+// failure or a deadlock.
 func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -202,7 +222,7 @@ func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results [
 		return nil, err
 	}
 
-	return results, nil
+	return results, rejectConflicts(ctx, envelopes, results)
 }
 
 // maxInsertAttempts is the maximum number of insert attempts in one Append call. An insert is repeated if

@@ -1,7 +1,6 @@
 package outboxstore
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,7 +19,8 @@ import (
 // an envelope that has one of those keys in common with an earlier envelope in the same call. The in-memory outbox uses
 // appendBatch too.
 type appendBatch struct {
-	envelopes        []Envelope
+	given            []Envelope       // as the caller has passed them
+	envelopes        []Envelope       // with their inherited tenants and delays
 	isOutbox         bool             // the topic is part of a message ID's [dedupKey], unlike in an inbox queue
 	slotByDedupKey   map[dedupKey]int // see [appendBatch.firstSlotWith]
 	uniqueSlots      []int            // the slots that are not repeats
@@ -31,8 +31,8 @@ type appendBatch struct {
 
 // newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
 // same call.
-func newAppendBatch(envelopes []Envelope, isOutbox bool) *appendBatch {
-	b := &appendBatch{envelopes: envelopes, isOutbox: isOutbox, results: make([]Result, len(envelopes))}
+func newAppendBatch(given, envelopes []Envelope, isOutbox bool) *appendBatch {
+	b := &appendBatch{given: given, envelopes: envelopes, isOutbox: isOutbox, results: make([]Result, len(envelopes))}
 	if len(envelopes) == 1 { // the common case, which needs no maps
 		b.uniqueSlots = []int{0}
 		return b
@@ -44,7 +44,7 @@ func newAppendBatch(envelopes []Envelope, isOutbox bool) *appendBatch {
 slots:
 	for i := range envelopes {
 		keys := b.dedupKeys(i)
-		for _, key := range keys {
+		for _, key := range slices.Backward(keys) { // the idempotency key takes precedence
 			if first, repeats := b.slotByDedupKey[key]; repeats {
 				b.repeatOf[i] = first
 				continue slots
@@ -134,6 +134,9 @@ func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error
 
 		rows[n] = encodeRow(e, metadata)
 		rows[n].N = n
+		if !b.isOutbox {
+			rows[n].Digest = e.digest()
+		}
 	}
 
 	return rows, nil
@@ -260,24 +263,12 @@ func (b *appendBatch) withoutResult(slots []int) []int {
 	return unresolved
 }
 
-// resolveCollisions reads the stored rows that the envelopes in collided have collided with, and records those
-// envelopes as duplicates. It returns the slots for which no row was found, which the caller must insert again. In an
+// resolveCollisions reads the stored rows that the envelopes in collided have collided with, and records the results
+// of those envelopes. It returns the slots for which no row was found, which the caller must insert again. In an
 // inbox queue, it can also delete inbox rows whose lease has expired.
 func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collided []int) (toInsertAgain []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
-		wanted := make([]wireDedupKeys, len(part))
-		for n, i := range part {
-			e := &b.envelopes[i]
-			wanted[n] = wireDedupKeys{
-				N:      i,
-				Topic:  e.Topic,
-				ID:     e.Message.UUID,
-				Tenant: e.Tenant,
-				Key:    nilIfEmpty(e.IdempotencyKey),
-			}
-		}
-
-		list := sqlrun.JSON(wanted)
+		list := b.wireDedupKeys(part)
 
 		// In an inbox queue, the collision may be with an inbox row that an unfinished delivery left, and whose lease
 		// has expired. This statement deletes such rows, so that find returns nothing and the next insert succeeds.
@@ -286,26 +277,10 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 			return nil, err
 		}
 
-		// For each entry of list that matches a stored message, "find" returns the entry's N and that message.
-		err = d.db.Each(ctx, "find", d.table.withQueueName(list), func(scan sqlrun.Scan) error {
-			var i int
-			var r messageColumns
-			var stored Result
-
-			dest := append([]any{&i}, r.dest()...)
-			if d.table.isOutbox() {
-				dest = append(dest, &stored.canceled, &stored.erased)
-			}
-			if err := scan(dest...); err != nil {
-				return err
-			}
-
-			stored.Seq = r.seq
-			stored.Envelope, _ = r.envelope() // a decoding error is reported when the row is published
-			b.recordDuplicate(i, stored)
-			return nil
-		})
-		if err != nil {
+		if err := d.findKnownRows(ctx, list, b.recordKnown); err != nil {
+			return nil, err
+		}
+		if err := d.compareWithEditOriginals(ctx, b, part); err != nil {
 			return nil, err
 		}
 	}
@@ -313,28 +288,69 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 	return b.withoutResult(collided), nil
 }
 
-// recordDuplicate records envelope i as a duplicate of the row that stored describes, and decides whether it is a
-// conflict. It ignores the Outcome and Conflict of stored.
-func (b *appendBatch) recordDuplicate(i int, stored Result) {
-	// Seq is 0 if the inbox knows the message only from its deduplication record, because its row in inbox_stored is
-	// gone or dead.
-	hasPayload := stored.Seq != 0 && !stored.erased
-	payloadDiffers := hasPayload && !bytes.Equal(stored.Envelope.Message.Payload, b.envelopes[i].Message.Payload)
+// wireDedupKeys returns the argument with which a statement looks up the envelopes in slots.
+func (b *appendBatch) wireDedupKeys(slots []int) string {
+	wanted := make([]wireDedupKeys, len(slots))
+	for n, i := range slots {
+		e := &b.envelopes[i]
+		wanted[n] = wireDedupKeys{
+			N:      i,
+			Topic:  e.Topic,
+			ID:     e.Message.UUID,
+			Tenant: e.Tenant,
+			Key:    nilIfEmpty(e.IdempotencyKey),
+		}
+	}
 
-	// A duplicate of a canceled message is always a conflict, because neither message will be published.
-	stored.Outcome = AlreadyEnqueued
-	stored.Conflict = stored.canceled || payloadDiffers
-	b.results[i] = stored
+	return sqlrun.JSON(wanted)
 }
 
-// resolveRepeats sets the results of the envelopes that duplicate an earlier envelope of the same Append
-// call.
-//
-// It must run after the inserts, because a repeat refers to the row that the earlier envelope inserted or matched.
-func (b *appendBatch) resolveRepeats() {
-	for i, first := range b.repeatOf {
-		b.recordDuplicate(i, b.results[first])
+// findKnownRows calls found with the N and the stored message of each entry of list that matches one. list is a JSON
+// array of [wireDedupKeys].
+func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n int, row knownRow)) error {
+	return d.db.Each(ctx, "find", d.table.withQueueName(list), func(scan sqlrun.Scan) error {
+		var n int
+		var columns messageColumns
+		var row knownRow
+		var edited bool
+
+		dest := append([]any{&n}, columns.dest()...)
+		dest = append(dest, &row.canceled, &row.erased)
+		if !d.table.isOutbox() {
+			dest = append(dest, &row.digest, &edited)
+		}
+		if err := scan(dest...); err != nil {
+			return err
+		}
+
+		row.seq = columns.seq
+		row.envelope, _ = columns.envelope() // a decoding error is reported when the row is published
+
+		// The outbox stores no digest, and neither did earlier releases of the inbox.
+		hasFirstContent := row.seq != 0 && !row.erased && !edited
+		if row.digest == 0 && hasFirstContent {
+			row.digest = row.envelope.digest()
+		}
+
+		found(n, row)
+		return nil
+	})
+}
+
+// compareWithEditOriginals corrects the result of each envelope in slots that repeats an outbox message as it was
+// before an edit. It runs no statement unless there is a conflict.
+func (d *sqlDedup) compareWithEditOriginals(ctx context.Context, b *appendBatch, slots []int) error {
+	var wanted []wireDedupKeys
+	for _, i := range slots {
+		if b.mayRepeatEditOriginal(i) {
+			wanted = append(wanted, wireDedupKeys{N: i, Topic: b.editOriginalTopic(i), ID: b.envelopes[i].Message.UUID})
+		}
 	}
+	if len(wanted) == 0 {
+		return nil
+	}
+
+	return d.findKnownRows(ctx, sqlrun.JSON(wanted), b.compareWithEditOriginal)
 }
 
 // repeatedCollisionError returns the error for an append that repeatedly collided with rows that it could not find.

@@ -51,7 +51,7 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 
 // An insertEncoder returns the name and arguments of a statement that inserts rows. timeout limits the wait for
 // another transaction that has inserted the same message. For an inbox queue, args end with the queue's name, which
-// t.withQueueName appends.
+// t.withQueueName appends, and then with the digest of a single row.
 //
 // The caller must pass payloads as an additional last argument. payloads is nil if args already contain them in
 // hexadecimal.
@@ -68,12 +68,12 @@ func encodeBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []
 // encodeSingleBinaryInsert encodes a single row as one argument per column, which saves the database from parsing JSON.
 func encodeSingleBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
-	args := make([]any, 0, 13) // the 11 arguments below, the queue name and the payload
+	args := make([]any, 0, 14) // the 11 arguments below, the queue name, the digest and the payload
 	args = append(args,
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering,
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one_binary", t.withQueueName(args...), joinPayloads(rows), nil
+	return "append_one_binary", withDigest(t, t.withQueueName(args...), r), joinPayloads(rows), nil
 }
 
 // encodeHexInsert is like encodeBinaryInsert, but puts each payload into the JSON list, in hexadecimal.
@@ -90,5 +90,13 @@ func encodeSingleHexInsert(t *sqlTable, timeout string, rows []wireRow) (string,
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload),
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one", args, nil, nil
+	return "append_one", withDigest(t, args, r), nil, nil
+}
+
+// withDigest appends the digest of r to the arguments for a single row, if t is an inbox queue.
+func withDigest(t *sqlTable, args []any, r *wireRow) []any {
+	if t.isOutbox() {
+		return args
+	}
+	return append(args, r.Digest)
 }

@@ -28,6 +28,7 @@ type wireRow struct {
 	Source   *string `json:"source"`
 	Occurred *int64  `json:"occurred"`
 	Due      *int64  `json:"due"`
+	Digest   int64   `json:"digest,omitempty"` // only in an inbox queue
 
 	// Start, which counts from 1, and Size locate the payload in the result of joinPayloads.
 	Start int `json:"start"`

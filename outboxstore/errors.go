@@ -15,12 +15,16 @@ var (
 	// A missing or invalid message ID is reported as [inbox.ErrNoMessageID] or
 	// [inbox.ErrInvalidMessageID] instead.
 	ErrInvalid = errors.New("outboxstore: the envelope is invalid")
-	// ErrConflict is returned by [Store.Publisher] and [Store.Stage] when a different message would
-	// be dropped as a duplicate. That is the case if the outbox already contains any of these:
+	// ErrConflict is returned when a message was not stored, and is not a duplicate either. That is
+	// the case if the outbox already contains any of these:
 	//
-	//   - a message with the same topic and ID but a different payload
+	//   - a message with the same topic and ID, but another payload, metadata entry "name", tenant or
+	//     idempotency key, unless both messages have the same tenant and idempotency key
 	//   - a message with the same tenant and idempotency key but a different topic
 	//   - a canceled message with the same topic and ID, or the same tenant and idempotency key
+	//
+	// The call's other messages are stored. The Append methods return their results with this error,
+	// and [Result.Conflict] marks its causes. The inbox's Accept methods and publisher return it too.
 	ErrConflict = errors.New("outboxstore: the outbox contains a different message with the same ID or idempotency key")
 )
 

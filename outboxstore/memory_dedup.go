@@ -25,14 +25,14 @@ func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results 
 	}
 
 	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
-		results, err = m.Append(ctx, envelopes...)
+		results, err = m.append(ctx, envelopes)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	return results, nil
+	return results, rejectConflicts(ctx, envelopes, results)
 }
 
 // Append inserts envelopes in the unit of work of ctx. See [Store.Append].
@@ -41,13 +41,23 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 		return nil, err
 	}
 
+	results, err := m.append(ctx, envelopes)
+	if err != nil {
+		return nil, err
+	}
+
+	return results, rejectConflicts(ctx, envelopes, results)
+}
+
+// append implements [Memory.Append], but reports conflicts only in its results.
+func (m *Memory) append(ctx context.Context, given []Envelope) ([]Result, error) {
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
 		lostcontext.RejectIfLost(ctx, m.work, err)
 		return nil, err
 	}
 
-	envelopes = withInheritedTenants(ctx, withDelays(ctx, envelopes))
+	envelopes := withInheritedTenants(ctx, withDelays(ctx, given))
 	if err := m.limits.validateEnvelopes(envelopes); err != nil {
 		return nil, err
 	}
@@ -63,7 +73,7 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	// In an outbox, a message ID is unique per topic. b.uniqueSlots lists the envelopes that repeat no earlier envelope
 	// of this call. Only those are inserted, and resolveRepeats then sets the results of the rest.
 	const isOutbox = true
-	b := newAppendBatch(envelopes, isOutbox)
+	b := newAppendBatch(given, envelopes, isOutbox)
 	seqs := map[int]int64{} // by the index of the envelope
 
 	m.mu.Lock()
@@ -142,7 +152,7 @@ func (m *Memory) tryInsert(
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	for _, dedupKey := range b.dedupKeys(i) {
+	for _, dedupKey := range slices.Backward(b.dedupKeys(i)) { // the idempotency key takes precedence
 		row, exists := m.byDedupKey[dedupKey]
 		if !exists {
 			continue
@@ -151,12 +161,13 @@ func (m *Memory) tryInsert(
 			return row.txEnded
 		}
 
-		b.recordDuplicate(i, Result{
-			Envelope: row.envelope.clone(),
-			Seq:      row.seq,
-			canceled: row.stateSeenBy(call.conn) == stateCanceled,
-			erased:   row.erased,
-		})
+		b.recordKnown(i, row.asKnown(call.conn))
+		if b.mayRepeatEditOriginal(i) {
+			originalID := b.envelopes[i].dedupKeys(b.editOriginalTopic(i))[0]
+			if original := m.byDedupKey[originalID]; original != nil {
+				b.compareWithEditOriginal(i, original.asKnown(call.conn))
+			}
+		}
 		return nil
 	}
 
@@ -200,6 +211,20 @@ func (m *Memory) tryInsert(
 
 	b.results[i] = Result{Outcome: Enqueued, Envelope: e, Seq: seq}
 	return nil
+}
+
+// asKnown returns r as the transaction conn sees it. The caller must hold m.mu.
+func (r *memoryRow) asKnown(conn uow.Conn) knownRow {
+	known := knownRow{
+		envelope: r.envelope.clone(),
+		seq:      r.seq,
+		canceled: r.stateSeenBy(conn) == stateCanceled,
+		erased:   r.erased,
+	}
+	if !r.erased {
+		known.digest = r.envelope.digest()
+	}
+	return known
 }
 
 // endAppend makes the rows of one Append call visible on commit, or removes them on rollback.

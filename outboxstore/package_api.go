@@ -25,6 +25,14 @@ func (packageAPI) CheckEnvelopes(s Source, envelopes []Envelope) error {
 	return s.checkEnvelopes(envelopes...)
 }
 
+func (packageAPI) Insert(ctx context.Context, s *Store, envelopes []Envelope) ([]Result, error) {
+	return s.dedup.append(ctx, envelopes)
+}
+
+func (packageAPI) LookUp(ctx context.Context, s *Store, e Envelope) (Result, error) {
+	return s.dedup.lookUp(ctx, e)
+}
+
 func (packageAPI) CompleteIn(ctx context.Context, m *Memory, lease Lease) (bool, error) {
 	return m.completeIn(ctx, lease)
 }

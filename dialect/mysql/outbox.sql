@@ -129,7 +129,7 @@ SELECT JSON_ARRAY(JSON_ARRAY(seq, CONVERT(topic USING utf8mb4), CONVERT(message_
 FROM outbox_messages WHERE seq = {first};
 
 -- For each message that the append statement skipped as a duplicate, returns the existing outbox
--- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
+-- row. A match by tenant and idempotency key takes precedence over a match by topic and message ID.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
 -- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
@@ -141,8 +141,8 @@ SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
 FROM {ids $1}
 STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
-    (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id)),
-    (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k)));
+    (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k)),
+    (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id)));
 
 -- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
 -- until their payloads and metadata reach the byte limit, so the last row may exceed that limit.

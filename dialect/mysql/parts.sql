@@ -65,14 +65,15 @@ JSON_TABLE($1, '$[*]' COLUMNS (lease_token VARBINARY(64) PATH '$.lease_token', N
 -- number, topic, message ID, tenant and idempotency key.
 -- part: ids
 JSON_TABLE({1}, '$[*]' COLUMNS (n BIGINT PATH '$.n', seq BIGINT PATH '$.seq', topic VARBINARY(1024) PATH '$.topic', id VARBINARY(255) PATH '$.id',
-    tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key')) AS g
+    tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key', digest BIGINT PATH '$.digest')) AS g
 
 -- Expands {1}, a JSON array of messages, into the table g, with all message columns.
 -- part: rows
 JSON_TABLE({1}, '$[*]' COLUMNS (n BIGINT PATH '$.n', seq BIGINT PATH '$.seq', topic VARBINARY(1024) PATH '$.topic', id VARBINARY(255) PATH '$.id',
     tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key', ordering VARBINARY(255) PATH '$.ordering',
     payload LONGTEXT CHARACTER SET utf8mb4 PATH '$.payload', metadata LONGTEXT CHARACTER SET utf8mb4 PATH '$.metadata',
-    type VARBINARY(255) PATH '$.type', source VARBINARY(255) PATH '$.source', occurred BIGINT PATH '$.occurred', due BIGINT PATH '$.due')) AS g
+    type VARBINARY(255) PATH '$.type', source VARBINARY(255) PATH '$.source', occurred BIGINT PATH '$.occurred', due BIGINT PATH '$.due',
+    digest BIGINT PATH '$.digest')) AS g
 
 -- Joins the row of the table {1} whose sequence number is g.seq, under the alias o.
 -- part: row

@@ -97,11 +97,11 @@ COALESCE(g.seq, {first} + g.n)
 WHERE {taken $3, g.id} IS NOT NULL
    OR g.k IS NOT NULL AND {taken $3, {key g.tenant, 0x00, g.k}} IS NOT NULL
    OR (SELECT MAX(r.seq) FROM inbox_stored AS r FORCE INDEX (inbox_stored_id) WHERE r.consumer = {retry_queue $3} AND r.message_id = g.id) IS NOT NULL;
-INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
-SELECT $3, x.id, x.tenant, x.k, x.state, x.owner FROM (
-    SELECT g.id, g.tenant, g.k, 'a' AS state, NULL AS owner FROM {ids @inbox_rows} WHERE {is_new}
+INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner, digest)
+SELECT $3, x.id, x.tenant, x.k, x.state, x.owner, x.digest FROM (
+    SELECT g.id, g.tenant, g.k, 'a' AS state, NULL AS owner, g.digest FROM {ids @inbox_rows} WHERE {is_new}
     UNION ALL
-    SELECT {key g.tenant, 0x00, g.k}, '', NULL, 'k', g.id FROM {ids @inbox_rows} WHERE g.k IS NOT NULL AND {is_new}) AS x
+    SELECT {key g.tenant, 0x00, g.k}, '', NULL, 'k', g.id, NULL FROM {ids @inbox_rows} WHERE g.k IS NOT NULL AND {is_new}) AS x
 ORDER BY x.state = 'k', x.id
 ON DUPLICATE REPEAT;
 {whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('n', g.n, 'seq', o.seq, 'finished', o.finished_at)) INTO @inbox_gone FROM {ids @inbox_rows}
@@ -111,9 +111,9 @@ DELETE o FROM {ids @inbox_gone} {row inbox_stored} WHERE o.state <> 'dead';
     SELECT g.n FROM JSON_TABLE(@inbox_gone, '$[*]' COLUMNS (n BIGINT PATH '$.n', seq BIGINT PATH '$.seq', finished BIGINT PATH '$.finished')) AS g
     {row inbox_stored} WHERE o.finished_at <=> g.finished {lock o}) AS dead;
 INSERT INTO inbox_stored (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key, lane,
-                          payload, metadata, content_type, source, occurred_at, due_at)
+                          payload, metadata, content_type, source, occurred_at, due_at, digest)
 SELECT {given_number}, $3, g.topic, g.id, g.tenant, g.k, g.ordering, g.ordering,
-       UNHEX(CAST(g.payload AS CHAR CHARACTER SET ascii)), g.metadata, g.type, g.source, g.occurred, {due_time}
+       UNHEX(CAST(g.payload AS CHAR CHARACTER SET ascii)), g.metadata, g.type, g.source, g.occurred, {due_time}, g.digest
 FROM {rows @inbox_rows}
 WHERE {is_new} AND (@inbox_dead IS NULL OR LOCATE(CAST(CONCAT('[', g.n, ']') AS BINARY), @inbox_dead) = 0);
 SELECT JSON_ARRAY(JSON_ARRAY(o.seq, '', CONVERT(o.message_id USING utf8mb4), o.due_at)), ''
@@ -121,12 +121,13 @@ FROM {ids @inbox_rows} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON 
 WHERE {is_new};
 
 -- For each message that the append statement skipped as a duplicate, returns the existing message.
--- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
+-- It looks for an inbox row with the same idempotency key, then for one with the same message ID,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
 -- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time and due time.
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled,
+-- erased, digest or 0, and whether a row without a digest has been edited.
 --
 -- Arguments:
 --   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
@@ -151,18 +152,27 @@ WHERE {is_new};
 DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
 {with_key};
 SELECT g.n, COALESCE(o.seq, 0), COALESCE(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
-       o.payload, COALESCE(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, COALESCE(o.due_at, m.recorded_at)
+       o.payload, COALESCE(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, COALESCE(o.due_at, m.recorded_at),
+       r.state <=> 'canceled', r.erased_at IS NOT NULL, COALESCE(m.digest, o.digest, 0),
+       IF(o.seq IS NOT NULL AND o.digest IS NULL, {was_edited o}, false)
 FROM {ids $1}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = $2 AND m.message_id = COALESCE(
-    (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = g.id),
-    (SELECT i.owner FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = {key g.tenant, 0x00, g.k}))
-LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.message_id
-    AND o.state <> 'dead' AND o.erased_at IS NULL AND NOT o.stripped
+    (SELECT i.owner FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = {key g.tenant, 0x00, g.k}),
+    (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = g.id))
+LEFT JOIN inbox_stored AS r FORCE INDEX (inbox_stored_id) ON r.consumer = m.consumer AND r.message_id = m.message_id AND r.state <> 'dead'
+LEFT JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = r.seq AND o.erased_at IS NULL AND NOT o.stripped
 UNION ALL
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
+       false, false, COALESCE(o.digest, 0), IF(o.digest IS NULL, {was_edited o}, false)
 FROM {ids $1} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue $2} AND o.message_id = g.id
 WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL;
+
+-- Whether an operator has edited the row {1}, whose consumer is $2. Only a broker's message has a
+-- mark in its metadata. For an accepted message, the saved original shows the edit; see edit.sql.
+-- part: was_edited
+({edited {1}} OR (SELECT MAX(s.seq) FROM inbox_stored AS s FORCE INDEX (inbox_stored_id)
+                  WHERE s.consumer = CONCAT($2, ' (as it was 1)') AND s.message_id = {1}.message_id) IS NOT NULL)
 
 -- Leases due rows of a queue, preferring the oldest, and returns them in no particular order. A row
 -- that fails the topic filter is not leased and blocks the later rows of its ordering key. The

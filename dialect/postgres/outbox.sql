@@ -124,7 +124,7 @@ SELECT (SELECT json_build_array(json_build_array(seq, topic, message_id,
 FROM bound;
 
 -- For each message that append_binary skipped as a duplicate, returns the existing outbox
--- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
+-- row. A match by tenant and idempotency key takes precedence over a match by topic and message ID.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
 -- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
@@ -142,10 +142,10 @@ SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
 CROSS JOIN LATERAL (
     SELECT * FROM (
-        (SELECT 1 AS rank, m.* FROM outbox_messages AS m, {by_index}
+        (SELECT 2 AS rank, m.* FROM outbox_messages AS m, {by_index}
          WHERE m.topic = g.topic AND m.message_id BETWEEN g.id AND g.id ORDER BY m.message_id LIMIT 1)
         UNION ALL
-        (SELECT 2 AS rank, m.* FROM outbox_messages AS m, {by_index}
+        (SELECT 1 AS rank, m.* FROM outbox_messages AS m, {by_index}
          WHERE m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key ORDER BY m.idempotency_key LIMIT 1)
     ) AS either
     ORDER BY rank LIMIT 1

@@ -39,16 +39,16 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 's
 -- name: append_binary
 WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass)) AS number,
-           g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.start, g.size, g.metadata, g.type, g.source,
+           g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.start, g.size, g.metadata, g.type, g.source, g.digest,
            'epoch'::timestamptz + g.occurred * interval '1 microsecond' AS occurred,
            'epoch'::timestamptz + g.due * interval '1 microsecond' AS due
     FROM (SELECT * FROM json_to_recordset($2::text::json) AS r(
               n bigint, place bigint, seq bigint, topic text, id text, tenant text, key text, ordering text,
-              start int, size int, metadata text, type text, source text, occurred bigint, due bigint)
+              start int, size int, metadata text, type text, source text, occurred bigint, due bigint, digest bigint)
           ORDER BY r.n) AS g
 ), fresh AS (
-    INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
-    SELECT 'a', $3::text, g.id, g.tenant, g.key
+    INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
+    SELECT 'a', $3::text, g.id, g.tenant, g.key, g.digest
     FROM bound, numbered AS g
     WHERE {is_new $3::text}
     ORDER BY g.place
@@ -56,10 +56,10 @@ WITH {bound}, numbered AS MATERIALIZED (
     RETURNING message_id
 ), staged AS (
     INSERT INTO inbox_stored AS o (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
-                                   payload, metadata, content_type, source, occurred_at, due_at)
+                                   payload, metadata, content_type, source, occurred_at, due_at, digest)
     SELECT g.number, $3::text, g.topic, g.id, g.tenant, g.key, g.ordering,
            substr($4::bytea, g.start, g.size), g.metadata, g.type, g.source, g.occurred,
-           coalesce(g.due, least(g.occurred, now()))
+           coalesce(g.due, least(g.occurred, now())), g.digest
     FROM numbered AS g WHERE (g.id IN (SELECT message_id FROM fresh)) IS TRUE
     ORDER BY g.place
     {or_replace}
@@ -70,22 +70,23 @@ FROM (SELECT json_agg(json_build_array(seq, '', message_id,
       FROM staged) AS rows;
 
 -- Stores a single message, with the same behavior and result as append_binary. $1 to $11 are as in
--- append_one_binary of outbox.sql, $12 is the consumer, and $13 is the payload.
+-- append_one_binary of outbox.sql, $12 is the consumer, $13 the digest, and $14 the payload.
 -- name: append_one_binary
 WITH {bound}, fresh AS (
-    INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
-    SELECT 'a', $12::text, g.id, g.tenant, g.key
+    INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
+    SELECT 'a', $12::text, g.id, g.tenant, g.key, $13::bigint
     FROM bound, (SELECT $3::text AS id, $4::text AS tenant, $5::text AS key) AS g
     WHERE {is_new $12::text}
     ON CONFLICT DO NOTHING
     RETURNING 1
 ), staged AS (
     INSERT INTO inbox_stored AS o (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
-                                   payload, metadata, content_type, source, occurred_at, due_at)
-    SELECT $12::text, $2::text, $3::text, $4::text, $5::text, $6::text, $13::bytea, $7::text, $8::text, $9::text,
+                                   payload, metadata, content_type, source, occurred_at, due_at, digest)
+    SELECT $12::text, $2::text, $3::text, $4::text, $5::text, $6::text, $14::bytea, $7::text, $8::text, $9::text,
            'epoch'::timestamptz + $10::bigint * interval '1 microsecond',
            coalesce('epoch'::timestamptz + $11::bigint * interval '1 microsecond',
-                    least('epoch'::timestamptz + $10::bigint * interval '1 microsecond', now()))
+                    least('epoch'::timestamptz + $10::bigint * interval '1 microsecond', now())),
+           $13::bigint
     FROM fresh
     {or_replace}
 )
@@ -109,7 +110,7 @@ ON CONFLICT (consumer, message_id) DO UPDATE
         ordering_key = excluded.ordering_key, payload = excluded.payload, metadata = excluded.metadata,
         content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
         due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL,
-        erased_at = NULL, stripped = false
+        erased_at = NULL, stripped = false, digest = excluded.digest, must_run = false
     WHERE o.state IN ('processed', 'canceled')
     RETURNING o.seq, o.message_id, o.due_at
 
@@ -139,12 +140,13 @@ USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(par
 WHERE EXISTS (SELECT FROM old) AND m.ctid = o.place AND m.tableoid = o.part;
 
 -- For each message that append_binary skipped as a duplicate, returns the existing message.
--- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
+-- It looks for an inbox row with the same idempotency key, then for one with the same message ID,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
 -- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time and due time.
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled,
+-- erased, digest or 0, and whether a row without a digest has been edited.
 --
 -- Arguments:
 --   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
@@ -153,23 +155,35 @@ WHERE EXISTS (SELECT FROM old) AND m.ctid = o.place AND m.tableoid = o.part;
 SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), found.message_id, found.tenant_id, found.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
-       (extract(epoch FROM least(greatest(coalesce(o.due_at, found.recorded_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint
+       (extract(epoch FROM least(greatest(coalesce(o.due_at, found.recorded_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
+       (r.state = 'canceled') IS TRUE, r.erased_at IS NOT NULL, coalesce(found.digest, o.digest, 0),
+       CASE WHEN o.seq IS NOT NULL AND o.digest IS NULL THEN {was_edited o} ELSE false END
 FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
 CROSS JOIN LATERAL (
     SELECT * FROM (
-        SELECT 1 AS rank, consumer, message_id, tenant_id, idempotency_key, recorded_at
+        SELECT 2 AS rank, consumer, message_id, tenant_id, idempotency_key, digest, recorded_at
         FROM {row_by_id m.consumer = $2::text AND m.message_id BETWEEN g.id AND g.id}
         UNION ALL
-        SELECT 2, consumer, message_id, tenant_id, idempotency_key, recorded_at
+        SELECT 1, consumer, message_id, tenant_id, idempotency_key, digest, recorded_at
         FROM {row_by_key m.consumer = $2::text AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}
         UNION ALL
-        SELECT 3, consumer, message_id, tenant_id, idempotency_key, due_at
+        SELECT 3, consumer, message_id, tenant_id, idempotency_key, digest, due_at
         FROM {stored_by_id s.consumer = {retry_queue $2::text} AND s.message_id BETWEEN g.id AND g.id}
     ) AS either
     ORDER BY rank LIMIT 1
 ) AS found
-LEFT JOIN LATERAL (SELECT * FROM {stored_by_id s.consumer = found.consumer AND s.message_id BETWEEN found.message_id AND found.message_id}) AS o
-    ON o.state <> 'dead' AND o.erased_at IS NULL AND NOT o.stripped;
+LEFT JOIN LATERAL (SELECT * FROM {stored_by_id s.consumer = found.consumer AND s.message_id BETWEEN found.message_id AND found.message_id}) AS r
+    ON r.state <> 'dead'
+LEFT JOIN LATERAL (SELECT r.*) AS o ON r.erased_at IS NULL AND NOT r.stripped;
+
+-- Whether an operator has edited the row {1}, whose consumer is $2. Only a broker's message has a
+-- mark in its metadata. For an accepted message, the saved original shows the edit; see edit.sql.
+-- part: was_edited
+({edited {1}} OR EXISTS (SELECT FROM {stored_by_id s.consumer = $2::text || {first_original} AND s.message_id BETWEEN {1}.message_id AND {1}.message_id}))
+
+-- The suffix of the consumer under which the first edit of a message saves its original.
+-- part: first_original
+' (as it was 1)'
 
 -- Sets the planner options for the claim that follows in the same transaction.
 -- name: before_claim

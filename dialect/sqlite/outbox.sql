@@ -35,7 +35,7 @@ ON CONFLICT DO NOTHING
 RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 
 -- For each message that append_binary skipped as a duplicate, returns the existing outbox
--- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
+-- row. A match by tenant and idempotency key takes precedence over a match by topic and message ID.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
 -- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
@@ -47,8 +47,8 @@ SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
 FROM json_each(?1) AS g
 CROSS JOIN outbox_messages AS o ON {seq o} = coalesce(
-    (SELECT m.seq FROM outbox_messages AS m WHERE m.topic = g.value ->> 'topic' AND m.message_id = g.value ->> 'id'),
-    (SELECT m.seq FROM outbox_messages AS m WHERE m.tenant_id = g.value ->> 'tenant' AND m.idempotency_key = g.value ->> 'key'));
+    (SELECT m.seq FROM outbox_messages AS m WHERE m.tenant_id = g.value ->> 'tenant' AND m.idempotency_key = g.value ->> 'key'),
+    (SELECT m.seq FROM outbox_messages AS m WHERE m.topic = g.value ->> 'topic' AND m.message_id = g.value ->> 'id'));
 
 -- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
 -- until their payloads and metadata reach the byte limit, so the last row may exceed that limit.

@@ -17,8 +17,8 @@
 --
 -- This statement runs before append_binary, because a SQLite statement writes only one table.
 -- name: ledger
-INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
-SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key'
+INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
+SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key', g.value ->> 'digest'
 FROM json_each(?2) AS g
 WHERE ?1 IS NOT NULL
   AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue ?3} AND r.message_id = g.value ->> 'id')
@@ -39,11 +39,12 @@ RETURNING message_id;
 --   ?4  the concatenated payloads, as in outbox.sql
 -- name: append_binary
 INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
-                          payload, metadata, content_type, source, occurred_at, due_at)
+                          payload, metadata, content_type, source, occurred_at, due_at, digest)
 SELECT ?3, g.value ->> 'topic', g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key', g.value ->> 'ordering',
        coalesce(substr(?4, g.value ->> 'start', g.value ->> 'size'), x''),
        g.value ->> 'metadata', g.value ->> 'type', g.value ->> 'source', g.value ->> 'occurred',
-       coalesce(g.value ->> 'due', min(coalesce(g.value ->> 'occurred', 9223372036854775807), CAST(unixepoch('subsec') * 1000000 AS INTEGER)))
+       coalesce(g.value ->> 'due', min(coalesce(g.value ->> 'occurred', 9223372036854775807), CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
+       g.value ->> 'digest'
 FROM json_each(?2) AS g
 CROSS JOIN inbox_messages AS m ON m.consumer = ?3 AND {selective m.message_id = g.value ->> 'id'} AND m.state = 'a'
 WHERE ?1 IS NOT NULL
@@ -55,7 +56,7 @@ SET seq = excluded.seq, topic = excluded.topic, tenant_id = excluded.tenant_id, 
     ordering_key = excluded.ordering_key, payload = excluded.payload, metadata = excluded.metadata,
     content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
     due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL,
-    erased_at = NULL, stripped = 0
+    erased_at = NULL, stripped = 0, digest = excluded.digest, must_run = 0
 RETURNING json_array(json_array(seq, '', message_id, due_at)), '';
 
 -- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
@@ -75,34 +76,43 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
             WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key') FROM json_each(?1) AS g);
 
 -- For each message that append_binary skipped as a duplicate, returns the existing message.
--- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
+-- It looks for an inbox row with the same idempotency key, then for one with the same message ID,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
 -- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time and due time.
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled,
+-- erased, digest or 0, and whether a row without a digest has been edited.
 --
 -- Arguments:
 --   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
 --   ?2  consumer
 -- name: find
 SELECT g.value ->> 'n', coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
-       o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at)
+       o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at),
+       r.state IS 'canceled', r.erased_at IS NOT NULL, coalesce(m.digest, o.digest, 0),
+       CASE WHEN o.seq IS NOT NULL AND o.digest IS NULL THEN {was_edited o} ELSE 0 END
 FROM json_each(?1) AS g
 CROSS JOIN inbox_messages AS m ON {selective m.consumer = ?2} AND m.message_id = coalesce(
-    (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = g.value ->> 'id'),
     (SELECT i.message_id FROM inbox_messages AS i
-     WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'))
-LEFT JOIN inbox_stored AS o ON {seq o} = (
-    SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = ?2 AND s.message_id = m.message_id
-      AND s.state <> 'dead' AND s.erased_at IS NULL AND NOT s.stripped)
+     WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'),
+    (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = g.value ->> 'id'))
+LEFT JOIN inbox_stored AS r ON {seq r} = (
+    SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = ?2 AND s.message_id = m.message_id AND s.state <> 'dead')
+LEFT JOIN inbox_stored AS o ON {seq o} = iif(r.erased_at IS NULL AND NOT r.stripped, r.seq, NULL)
 UNION ALL
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
+       0, 0, coalesce(o.digest, 0), CASE WHEN o.digest IS NULL THEN {was_edited o} ELSE 0 END
 FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.consumer = {retry_queue ?2} AND {selective o.message_id = g.value ->> 'id'}
 WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = o.message_id)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
                   WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
+
+-- Whether an operator has edited the row {1}, whose consumer is ?2. Only a broker's message has a
+-- mark in its metadata. For an accepted message, the saved original shows the edit; see edit.sql.
+-- part: was_edited
+({edited {1}} OR EXISTS (SELECT 1 FROM inbox_stored AS s WHERE s.consumer = ?2 || ' (as it was 1)' AND s.message_id = {1}.message_id))
 
 -- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
 -- compares the row {1} with the first unfinished row e of its ordering key in the other queue:

@@ -98,6 +98,17 @@ func NewSQL(work *uow.UnitOfWork, opts ...outboxstore.Option) *SQL {
 // Scope returns the named queue in the same table. Each result has its own cursors and wake channel.
 func (q *SQL) Scope(name string) *SQL { return newSQL(api.Scope(q.Store, name)) }
 
+// Insert is like Append, but reports conflicts only in its results. The queue must be valid.
+func (q *SQL) Insert(ctx context.Context, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+	return api.Insert(ctx, q.Store, envelopes)
+}
+
+// LookUp returns the result that Insert would give e, if the queue knows its ID or idempotency key. Otherwise the result
+// has no Outcome. It stores nothing.
+func (q *SQL) LookUp(ctx context.Context, e outboxstore.Envelope) (outboxstore.Result, error) {
+	return api.LookUp(ctx, q.Store, e)
+}
+
 func newSQL(store *outboxstore.Store) *SQL { return &SQL{Store: store, Protocol: Of(store)} }
 
 // Memory is a queue of the in-memory inbox.

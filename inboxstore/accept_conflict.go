@@ -1,0 +1,73 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// This file reports the conflicts of Accept. A queue only marks them in its results. The error is built afterward,
+// so that it rolls back none of the call's other messages.
+
+// matchHandle gives webhooks and intakes the comparison behind a [Result]. Unlike the application, they skip the
+// duplicate of a canceled message.
+type matchHandle = backend.Handle[knownid.Match]
+
+// envelopeKey returns the key under which consumer deduplicates e, without a digest.
+func envelopeKey(consumer string, e outboxstore.Envelope) inbox.Key {
+	return inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+}
+
+// comparedKey is like [envelopeKey], but includes the digest.
+func comparedKey(consumer string, e outboxstore.Envelope) inbox.Key {
+	key := envelopeKey(consumer, e)
+	key.Digest = knownid.Digest(e.Message.UUID, e.Message.Payload, e.Message.Metadata)
+	return key
+}
+
+// withMatch returns r, the result of a message that was not stored, with the outcome of its comparison.
+func withMatch(r outboxstore.Result, match knownid.Match) outboxstore.Result {
+	r.Conflict = match.FailsCall()
+	backend.Set(&r, match)
+	return r
+}
+
+// conflictError is an [outboxstore.ErrConflict] with its own text, because that error's text names the outbox.
+type conflictError struct{ text string }
+
+func (e conflictError) Error() string { return e.text }
+func (conflictError) Unwrap() error   { return outboxstore.ErrConflict }
+
+// rejectConflicts returns an error that describes the first conflict among results, or nil if there is none. It
+// records the error as a refusal in the delivery of ctx: a wrong ID is a mistake in the program, for which no dead hook
+// may compensate.
+func rejectConflicts(ctx context.Context, envelopes []Envelope, results []Result) error {
+	var conflicts []int
+	for i, r := range results {
+		if r.Conflict {
+			conflicts = append(conflicts, i)
+		}
+	}
+	if len(conflicts) == 0 {
+		return nil
+	}
+
+	// An intake handles the conflict itself, and its delivery need not fail.
+	if _, byIntake := delivery.IntakeIn(ctx); !byIntake {
+		delivery.FromContext(ctx).RecordRefusal()
+	}
+
+	e := envelopes[conflicts[0]]
+	text := fmt.Sprintf("inboxstore: the inbox contains a different message with the same ID or idempotency key: consumer %q, ID %q: %s",
+		e.Consumer, e.Message.UUID, backend.Of(results[conflicts[0]]).Explain())
+	if len(conflicts) > 1 {
+		text += fmt.Sprintf(" (the first of %d conflicts)", len(conflicts))
+	}
+
+	return conflictError{text: text}
+}
