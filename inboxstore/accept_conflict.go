@@ -59,7 +59,7 @@ func rejectConflicts(ctx context.Context, envelopes []Envelope, results []Result
 
 	// An intake handles the conflict itself, and its delivery need not fail.
 	if _, byIntake := delivery.IntakeIn(ctx); !byIntake {
-		delivery.FromContext(ctx).RecordRefusal()
+		delivery.RecordConflict(ctx)
 	}
 
 	e := envelopes[conflicts[0]]

@@ -34,8 +34,8 @@ type PublisherConfig struct {
 // can replace a broker. Publish accepts each message for every consumer of its topic, in the unit
 // of work of the message's context.
 //
-// A duplicate is not an error. If a different or canceled message has a message's ID, Publish returns
-// [outboxstore.ErrConflict], after it has stored the other messages and served the other consumers.
+// A duplicate is not an error, unless its payload differs from the stored message. Publish then
+// returns [outboxstore.ErrConflict].
 //
 // The publisher treats a message that lacks its handler's context as [outboxstore.Store.Publisher] does.
 //
@@ -74,7 +74,6 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		}
 	}
 
-	var firstConflict error
 	for _, msg := range messages {
 		envelopes := make([]Envelope, len(consumers))
 		for i, consumer := range consumers {
@@ -87,17 +86,19 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 			}
 		}
 
-		_, err := p.accept(msg.Context(), envelopes)
-		if err != nil && !errors.Is(err, outboxstore.ErrConflict) {
+		results, err := p.accept(msg.Context(), envelopes)
+		if err != nil {
 			return err
 		}
 
-		if firstConflict == nil {
-			firstConflict = err
+		for _, r := range results {
+			if r.Conflict {
+				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
+			}
 		}
 	}
 
-	return firstConflict
+	return nil
 }
 
 // accept stores the envelopes in the transaction of ctx. It commits a separate transaction instead if there is none and

@@ -185,9 +185,9 @@ func (q *memoryQueue) stats(ctx context.Context, queueName string) (outboxstore.
 	defer q.mu.Unlock()
 
 	// Dead messages have left the queue, so its own statistics do not include them.
-	for id := range q.records.dead {
+	for id, dead := range q.records.dead {
 		row := q.dedup.rows[id]
-		superseded := row != nil && row.lockedBy == nil // the message was redelivered or accepted again
+		superseded := row != nil && row.lockedBy == nil && !conflicts(row.key, dead.key) // the message was redelivered or accepted again
 		if id.consumer == consumer && !superseded {
 			stats.Dead++
 		}

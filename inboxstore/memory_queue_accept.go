@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -25,6 +26,9 @@ func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return nil, err
+	}
 
 	results, err := m.accept(ctx, envelopes)
 	if err != nil {
@@ -47,6 +51,9 @@ func (m *Memory) accept(ctx context.Context, envelopes []Envelope) ([]Result, er
 // AcceptOwn behaves like [Store.AcceptOwn].
 func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
 		return nil, err
 	}
 
@@ -208,7 +215,9 @@ func (q *memoryQueue) insertOrCompare(ctx context.Context, slot *memorySlot) err
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	slot.result = knownResult(row, slot.compared)
+	// A row with the idempotency key takes precedence over one with the ID.
+	original := cmp.Or(q.dedup.findOriginal(conn, slot.key), row)
+	slot.result = knownResult(original, slot.compared)
 	return nil
 }
 
@@ -239,7 +248,7 @@ func (q *memoryQueue) appendFresh(ctx context.Context, consumer string, slots []
 
 	// The envelopes already have their final tenants. Without WithoutTenant, a message that has none would inherit
 	// that of the calling handler's message, which is wrong if the handler replays an unrelated dead message.
-	stored, err := q.forConsumer(consumer).Append(delivery.WithoutTenant(ctx), envelopes...)
+	stored, err := q.forConsumer(consumer).Insert(delivery.WithoutTenant(ctx), envelopes)
 	if err != nil {
 		return err
 	}
@@ -282,7 +291,7 @@ func (q *memoryQueue) takeIDFromDead(ctx context.Context, slot *memorySlot) erro
 		defer q.mu.Unlock()
 
 		if q.records.dead[id] != nil { // an operator may have discarded it
-			q.records.moveDeadToReusedID(id)
+			delete(q.records.dead, id)
 		}
 	})
 }

@@ -185,7 +185,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 	if row != nil {
 		match = knownid.Compare(knownid.Earlier{Key: row.key, Dead: true}, key)
 	}
-	if match.Verdict == knownid.BesideDead {
+	if match.Verdict == knownid.BesideDead && s.moveDeadToReusedID != nil {
 		if err := s.moveDeadToReusedID(ctx, row.seq); err != nil {
 			return deadID{}, err
 		}

@@ -100,6 +100,9 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return nil, err
+	}
 
 	results, err := s.dedup.append(ctx, envelopes)
 	if err != nil {
@@ -194,6 +197,9 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return nil, err
+	}
 
 	err = s.UnitOfWork().Join(ctx, tx, func(ctx context.Context) error {
 		results, err = s.dedup.append(ctx, envelopes)
@@ -211,6 +217,9 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // failure or a deadlock.
 func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
 		return nil, err
 	}
 

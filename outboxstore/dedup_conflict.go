@@ -125,7 +125,7 @@ func rejectConflicts(ctx context.Context, envelopes []Envelope, results []Result
 		return nil
 	}
 
-	delivery.FromContext(ctx).RecordRefusal()
+	delivery.RecordConflict(ctx)
 
 	e := envelopes[conflicts[0]]
 	r := results[conflicts[0]]

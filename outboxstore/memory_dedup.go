@@ -23,6 +23,9 @@ func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results 
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return nil, err
+	}
 
 	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err = m.append(ctx, envelopes)
@@ -38,6 +41,9 @@ func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results 
 // Append inserts envelopes in the unit of work of ctx. See [Store.Append].
 func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
 		return nil, err
 	}
 

@@ -29,6 +29,10 @@ func (packageAPI) Insert(ctx context.Context, s *Store, envelopes []Envelope) ([
 	return s.dedup.append(ctx, envelopes)
 }
 
+func (packageAPI) InsertInMemory(ctx context.Context, m *Memory, envelopes []Envelope) ([]Result, error) {
+	return m.append(ctx, envelopes)
+}
+
 func (packageAPI) LookUp(ctx context.Context, s *Store, e Envelope) (Result, error) {
 	return s.dedup.lookUp(ctx, e)
 }

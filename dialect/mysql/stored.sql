@@ -25,7 +25,7 @@ consumer = ${1} AND
 -- Excludes the row o from the count of dead messages if the same message was later processed or
 -- accepted, for example after a redelivery. Such a message has a row in inbox_messages.
 -- part: dead
-AND {taken o.consumer, o.message_id} IS NULL
+AND (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND {same_message o}) IS NULL
 
 -- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
 -- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
@@ -42,13 +42,15 @@ AND (IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_or
        ORDER BY e.lane, e.seq LIMIT 1)) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
--- same message ID has since been processed or accepted. The claimed row is then skipped as a
+-- same message has since been processed or accepted. The claimed row is then skipped as a
 -- duplicate and no longer blocks later messages with its ordering key.
 --
 -- To prevent a redelivery loop, this applies only while the row's claim count (the attempt column)
 -- does not exceed its failure count (the rejections column).
 -- part: or_duplicate
-OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11} AND COALESCE({taken {owner $11}, {1}.message_id} IN ('p', 'a'), false))
+OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11} AND COALESCE(
+    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner $11}, {1}.message_id)
+         AND {same_message {1}}), false))
 
 -- Restricts a claim to the topic $12. The row {1} matches if $12 is empty, if it has that topic, or
 -- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,

@@ -207,14 +207,15 @@ AND ((SELECT CASE WHEN {is_retry_queue $11::text}
       ORDER BY e.ordering_key, e.seq LIMIT 1) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
--- same message ID has since been processed or accepted. The claimed row is then skipped as a
+-- same message has since been processed or accepted. The claimed row is then skipped as a
 -- duplicate and no longer blocks later messages with its ordering key.
 --
 -- To prevent a redelivery loop, this applies only while the row's claim count (the attempt column)
 -- does not exceed its failure count (the rejections column).
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11::text} AND coalesce(
-    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner $11::text} AND m.message_id = {1}.message_id), false))
+    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner $11::text} AND m.message_id = {1}.message_id
+         AND {same_message {1}}), false))
 
 -- Restricts a claim to the topic $12. The row {1} matches if $12 is empty, if it has that topic, or
 -- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
@@ -481,7 +482,7 @@ RETURNING o.seq;
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
 -- name: stats
 WITH dead AS NOT MATERIALIZED (
-    SELECT consumer, message_id FROM inbox_stored AS o
+    SELECT consumer, message_id, tenant_id, idempotency_key, digest FROM inbox_stored AS o
     WHERE o.consumer = $2::text AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
 ), {stats SELECT due_at FROM inbox_stored AS o WHERE consumer = $2::text AND state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
@@ -499,5 +500,6 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
                               ORDER BY lease_until, seq LIMIT $1::int) AS l)
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
        (SELECT count(*) FROM (SELECT FROM (SELECT * FROM dead OFFSET 0) AS o WHERE NOT EXISTS (
-           SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0) LIMIT $1::int) AS d),
+           SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o}
+           OFFSET 0) LIMIT $1::int) AS d),
        (extract(epoch FROM now() - greatest(least((SELECT min(due_at) FROM free), ({1}), now()), '0001-01-01')) * 1000000)::bigint

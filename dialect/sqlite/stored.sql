@@ -130,14 +130,15 @@ AND ((SELECT CASE WHEN {is_retry_queue ?11}
       ORDER BY e.seq LIMIT 1) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
--- same message ID has since been processed or accepted. The claimed row is then skipped as a
+-- same message has since been processed or accepted. The claimed row is then skipped as a
 -- duplicate and no longer blocks later messages with its ordering key.
 --
 -- To prevent a redelivery loop, this applies only while the row's claim count (the attempt column)
 -- does not exceed its failure count (the rejections column).
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue ?11} AND coalesce(
-    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id), false))
+    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id
+         AND {same_message {1}}), false))
 
 -- Restricts a claim to the topic ?12. The row {1} matches if ?12 is empty, if it has that topic, or
 -- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
@@ -301,5 +302,6 @@ RETURNING seq;
 -- name: stats
 SELECT {count_inbox o.consumer = ?2 AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = ?2 AND o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND {selective o.state = 'dead'} AND {failed o}
-           AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1)),
+           AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id
+                               AND {same_message o}) LIMIT ?1)),
        CAST({now} - {oldest_inbox ?2} AS INTEGER);

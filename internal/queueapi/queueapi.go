@@ -98,7 +98,7 @@ func NewSQL(work *uow.UnitOfWork, opts ...outboxstore.Option) *SQL {
 // Scope returns the named queue in the same table. Each result has its own cursors and wake channel.
 func (q *SQL) Scope(name string) *SQL { return newSQL(api.Scope(q.Store, name)) }
 
-// Insert is like Append, but reports conflicts only in its results. The queue must be valid.
+// Insert is like Append, but reports conflicts only in its results, and lets a handler send its own ID.
 func (q *SQL) Insert(ctx context.Context, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
 	return api.Insert(ctx, q.Store, envelopes)
 }
@@ -121,6 +121,11 @@ type Memory struct {
 func NewMemory(work *uow.UnitOfWork, opts ...outboxstore.Option) *Memory {
 	store := outboxstore.NewMemory(work, opts...)
 	return &Memory{Memory: store, Protocol: Of(store)}
+}
+
+// Insert is like [SQL.Insert].
+func (q *Memory) Insert(ctx context.Context, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+	return api.InsertInMemory(ctx, q.Memory, envelopes)
 }
 
 // CompleteIn deletes a leased row when the transaction of ctx commits. It returns false if the caller has lost the lease.
