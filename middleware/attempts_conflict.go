@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
@@ -51,6 +52,10 @@ func (w storeWriter) buryConflict(key inbox.Key, cause error) error {
 	res := writtenFailure{failure: f, disposition: decide(w.policy, f)}
 
 	d := w.record.Delivery
+	if d.SkippedAsCompensated() {
+		res.deadLogLine = logDeadReusedCompensatedID
+	}
+
 	switch err := w.writeDead(row, res); {
 	case errors.Is(err, delivery.ErrDuplicate): // the ID is erased, or an operator has already replayed this message
 		reportSkipped(w.msg, w.metrics, key, delivery.First{}, w.cfg.Logger)
@@ -75,6 +80,14 @@ func (w storeWriter) buryConflict(key inbox.Key, cause error) error {
 	}
 
 	return nil
+}
+
+// deadReusedLine returns the log line for a message that is dead because a different message has its ID.
+func deadReusedLine() logline.Error {
+	line := logDeadInvalid
+	line.Detail = "A different message has the same ID. This message is stored as a dead letter."
+	line.Remedy = "Discard it if it is a duplicate. Otherwise replay it by its row number."
+	return line
 }
 
 // findOriginalByID is like [job.findOriginal] for the ID of r. It ignores an original that has only the idempotency key

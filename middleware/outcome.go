@@ -9,7 +9,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
@@ -62,15 +61,16 @@ func mustKeep(first delivery.First, logger watermill.LoggerAdapter) bool {
 
 // conflictError returns the error of a message that conflicts with first. It names the ID, which the dead letter lacks.
 func conflictError(key inbox.Key, first delivery.First, logger watermill.LoggerAdapter) error {
-	err := identity.ErrIDReusedInHandler
-	if logline.PolicyOf(logger) == nil { // only package router and Chain have AcceptWarnings
-		err = identity.ErrIDReused
-	}
-	if first.DeadSeq != 0 {
-		err = fmt.Errorf("%w: %w", identity.ErrReusedCompensatedID, err)
+	// The rejection also says how to accept conflicts. Only package router and Chain have that setting.
+	err := identity.LogIDReused.Err(logger, keyFields(key))
+	if err == nil {
+		err = fmt.Errorf("message %q: %w", key.MessageID, identity.ErrIDReused)
 	}
 
-	return fmt.Errorf("message %q: %w", key.MessageID, err)
+	if first.DeadSeq != 0 {
+		return fmt.Errorf("%w: %w", identity.ErrReusedCompensatedID, err)
+	}
+	return err
 }
 
 // reportSkipped records that a delivery is skipped as a duplicate of first, which can be the zero value. It sets the

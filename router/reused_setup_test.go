@@ -84,7 +84,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 	return s
 }
 
-// track counts a delivery until it ends. A delivery still compares payloads after its result is visible in the tables.
+// track counts a delivery until it ends. It can still have work to do after its result is visible in the tables.
 func (s *reuseService) track(msg *message.Message) {
 	s.open.Add(1)
 
