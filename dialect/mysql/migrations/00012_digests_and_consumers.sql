@@ -33,6 +33,14 @@ SET @watermill_step = IF(NOT @watermill_present, 'ALTER TABLE inbox_stored ADD d
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
+SET @watermill_present = EXISTS (SELECT 1 FROM information_schema.columns
+    WHERE table_schema = IF('outbox_messages_recurring' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', 1), '`', ''), DATABASE())
+      AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', -1), '`', '') AND column_name = 'metadata_hash');
+
+SET @watermill_step = IF(NOT @watermill_present, 'ALTER TABLE outbox_messages_recurring ADD metadata_hash VARBINARY(32), ADD new_service BOOLEAN NOT NULL DEFAULT FALSE', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
+
 UPDATE inbox_stored SET must_run = TRUE WHERE last_error IS NOT NULL AND state IN ('accepted', 'leased', 'dead') AND NOT must_run;
 COMMIT;
 
@@ -57,6 +65,14 @@ SET @watermill_safe_updates = @@sql_safe_updates, @watermill_lock_wait = @@lock_
 SET SESSION sql_safe_updates = 0, SESSION lock_wait_timeout = 2;
 
 DROP TABLE IF EXISTS inbox_schema_consumers;
+
+SET @watermill_present = EXISTS (SELECT 1 FROM information_schema.columns
+    WHERE table_schema = IF('outbox_messages_recurring' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', 1), '`', ''), DATABASE())
+      AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', -1), '`', '') AND column_name = 'metadata_hash');
+
+SET @watermill_step = IF(@watermill_present, 'ALTER TABLE outbox_messages_recurring DROP metadata_hash, DROP new_service', 'DO 0');
+PREPARE watermill_step FROM @watermill_step;
+EXECUTE watermill_step;
 
 SET @watermill_present = EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('inbox_stored' LIKE '%.%', REPLACE(SUBSTRING_INDEX('inbox_stored', '.', 1), '`', ''), DATABASE())

@@ -32,10 +32,15 @@ ALTER TABLE inbox_stored ADD IF NOT EXISTS digest bigint, ADD IF NOT EXISTS must
 
 UPDATE inbox_stored SET must_run = true WHERE last_error IS NOT NULL AND state IN ('accepted', 'leased', 'dead') AND NOT must_run;
 
+--   metadata_hash  a hash of Recurring.Metadata, or NULL if an earlier release has inserted the row
+--   new_service    Config.NewService
+ALTER TABLE outbox_messages_recurring ADD IF NOT EXISTS metadata_hash text, ADD IF NOT EXISTS new_service boolean NOT NULL DEFAULT false;
+
 -- +goose Down
 SET LOCAL lock_timeout = '2s';
 
 ALTER TABLE inbox_failures DROP IF EXISTS must_run;
 ALTER TABLE inbox_messages DROP IF EXISTS digest;
 ALTER TABLE inbox_stored DROP IF EXISTS digest, DROP IF EXISTS must_run;
+ALTER TABLE outbox_messages_recurring DROP IF EXISTS metadata_hash, DROP IF EXISTS new_service;
 DROP TABLE IF EXISTS inbox_schema_consumers;

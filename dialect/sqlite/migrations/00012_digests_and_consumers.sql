@@ -18,10 +18,14 @@ ALTER TABLE inbox_failures ADD must_run INTEGER NOT NULL DEFAULT 1;
 ALTER TABLE inbox_messages ADD digest INTEGER;
 ALTER TABLE inbox_stored ADD digest INTEGER;
 ALTER TABLE inbox_stored ADD must_run INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE outbox_messages_recurring ADD metadata_hash TEXT;
+ALTER TABLE outbox_messages_recurring ADD new_service INTEGER NOT NULL DEFAULT 0;
 
 UPDATE inbox_stored SET must_run = 1 WHERE last_error IS NOT NULL AND state IN ('accepted', 'leased', 'dead');
 
 -- +goose Down
+ALTER TABLE outbox_messages_recurring DROP new_service;
+ALTER TABLE outbox_messages_recurring DROP metadata_hash;
 ALTER TABLE inbox_stored DROP must_run;
 ALTER TABLE inbox_stored DROP digest;
 ALTER TABLE inbox_messages DROP digest;

@@ -241,6 +241,9 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 
 // Releases that run side by side must agree on the ID.
 func TestF4_MessageIDIsStable(t *testing.T) {
+	schedule := &Schedule{Name: "report"}
 	tick := time.Date(2027, 1, 1, 1, 0, 0, 0, zone(t, "Europe/Berlin"))
-	require.Equal(t, "0d6b7c97-c546-86d3-b523-e4628db3086f", (&Schedule{Name: "report"}).Message(t.Context(), tick).UUID)
+
+	require.Equal(t, "0d6b7c97-c546-86d3-b523-e4628db3086f", schedule.Message(t.Context(), "", tick).UUID)
+	require.Equal(t, "c21fd041-07ec-8467-a2d8-f9b953f252e9", schedule.Message(t.Context(), "billing", tick).UUID)
 }

@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +23,8 @@ type definition struct {
 	progressName                           string // the name of the service's progress
 	cron                                   string // six fields
 	zoneDigest, topicDigest, payloadDigest string // digests of the zone's offsets, the topic and the payload
+	metadataDigest                         string // empty if an earlier release has stored the definition
+	newService                             bool   // see Schedule.NewService
 	// changedAt is the time at which the expression replaced another, or zero. Only later ticks are sent.
 	changedAt time.Time
 }
@@ -42,11 +46,13 @@ func (s *Schedule) newDefinition() definition {
 	}
 
 	d := definition{
-		progressName:  s.Name,
-		cron:          strings.Join(s.Cron.fields, " "),
-		zoneDigest:    digest(offsets),
-		topicDigest:   digest([]byte(s.Topic)),
-		payloadDigest: digest(s.Payload),
+		progressName:   s.Name,
+		cron:           strings.Join(s.Cron.fields, " "),
+		zoneDigest:     digest(offsets),
+		topicDigest:    digest([]byte(s.Topic)),
+		payloadDigest:  digest(s.Payload),
+		metadataDigest: digestOfMetadata(s.Metadata),
+		newService:     s.NewService,
 	}
 
 	if s.Service != "" {
@@ -60,6 +66,15 @@ func (s *Schedule) newDefinition() definition {
 func digest(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:16])
+}
+
+// digestOfMetadata is like digest, for the entries of metadata in the order of their keys.
+func digestOfMetadata(metadata map[string]string) string {
+	var entries []byte
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		entries = fmt.Appendf(entries, "%s\x00%s\x00", key, metadata[key]) // valid metadata has no NUL bytes
+	}
+	return digest(entries)
 }
 
 // cronOf returns the expression of d. It returns nil if that is invalid or has another time zone, because only a
@@ -98,18 +113,28 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 	return true
 }
 
-// isAlias reports whether d is this schedule under another service name. d has the same schedule name, because only
-// such definitions are read.
-//
-// A tick's ID does not depend on the service, so the outbox treats the ticks on one topic as the same messages. d is
-// therefore an alias if it has the same topic, and the same payload or times. If both of those differ, d is the
-// schedule of another service.
-func (s *Schedule) isAlias(d definition) bool {
+// mayPrecede reports whether d could be this schedule before its service was renamed. d has the same schedule name,
+// because only such definitions are read. It must also have the same topic, and the same payload or times.
+func (s *Schedule) mayPrecede(d definition) bool {
 	if d.progressName == s.configured.progressName || d.topicDigest != s.configured.topicDigest {
 		return false
 	}
 
 	return d.payloadDigest == s.configured.payloadDigest || s.hasTicksOf(d)
+}
+
+// isAlias reports whether d, for which mayPrecede holds, is this schedule under another service name. Both names run
+// during a rolling rename, and must then send each tick once. That loses nothing if their messages are equal. A
+// schedule with another message, or with NewService on either side, belongs to another service.
+func (s *Schedule) isAlias(d definition) bool {
+	sameMetadata := d.metadataDigest == s.configured.metadataDigest || d.metadataDigest == ""
+	sameMessage := d.payloadDigest == s.configured.payloadDigest && sameMetadata
+	return sameMessage && !d.newService && !s.NewService
+}
+
+// service returns the service name of d, whose schedule has the given name.
+func (d definition) service(schedule string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(d.progressName, schedule), "/")
 }
 
 // takeOverFrom starts the schedule as the successor of previous, at the time now. If the ticks have changed, it logs

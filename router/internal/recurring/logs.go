@@ -23,8 +23,8 @@ var (
 	logConflict = logline.Info{
 		Event:   "recurring_tick_conflict",
 		Message: "WARNING: tick conflicts with an outbox message",
-		Detail:  "The outbox already has this tick with another payload, or the tick was canceled. This schedule's message is not sent.",
-		Remedy:  "If another service has a schedule with this name and topic, rename one of them. If the cause names a former service name, delete that row from outbox_messages_schedules.",
+		Detail:  "The outbox already has this tick with other content, or the tick was canceled. This schedule's message is not sent.",
+		Remedy:  "If the tick was not canceled, check whether the schedule's row in outbox_messages_schedules was reset or deleted.",
 	}
 	// Also logged if the time zone has changed.
 	logChanged = logline.Info{

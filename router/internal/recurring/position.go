@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 	"time"
-
-	"github.com/ThreeDotsLabs/watermill"
 )
 
 // This file finds out where a schedule continues. A tick is a time at which the schedule fires. The schedule's progress
@@ -26,6 +24,9 @@ type position struct {
 	// independentAliases lists the aliases that fire at other times. They keep their own progress, because they may be
 	// other services.
 	independentAliases []aliasProgress
+	// idService is the service name from which the IDs of the ticks derive: the greatest of this service and its aliases.
+	// Independent aliases can send a shared tick concurrently, and the outbox skips the second only if the IDs are equal.
+	idService string
 }
 
 // aliasProgress is the progress of an alias with other times. That alias has passed the ticks of cron from changedAt to
@@ -35,8 +36,8 @@ type aliasProgress struct {
 	changedAt, doneUntil time.Time
 }
 
-// wasSentByAlias reports whether an alias in p.independentAliases also fires at tick, and has already passed it. A
-// tick's ID does not depend on the service, so both would send the same message.
+// wasSentByAlias reports whether an alias in p.independentAliases also fires at tick, and has already passed it.
+// Both would send the same message.
 func (p position) wasSentByAlias(tick time.Time) bool {
 	return slices.ContainsFunc(p.independentAliases, func(o aliasProgress) bool {
 		return !tick.Before(o.changedAt) && !tick.After(o.doneUntil) && o.cron.firesAt(tick)
@@ -59,6 +60,7 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 	}
 
 	p.progressNames = []string{s.configured.progressName}
+	p.idService = s.Service
 	p.now, p.doneUntil, err = s.Store.progress(ctx, s.configured.progressName)
 	if err != nil {
 		return p, err
@@ -99,13 +101,22 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 // addAliases adds the schedule's aliases among stored to p.progressNames or p.independentAliases. It returns the latest
 // progress of those in p.progressNames.
 //
-// If the service has no progress yet, p.progressNames also gets the aliases with other times. Those are returned as
-// predecessors, and only give the new name its start.
+// If the service has no progress yet, p.progressNames also gets the aliases with other times, and any other schedule that
+// may precede this one. Those are returned as predecessors, and only give the new name its start.
 func (s *Schedule) addAliases(
 	ctx context.Context, p *position, stored []definition,
 ) (aliasDone time.Time, predecessors []string, err error) {
+	serviceHasProgress := !p.doneUntil.IsZero()
+
 	for _, d := range stored {
-		if !s.isAlias(d) {
+		if !s.mayPrecede(d) {
+			continue
+		}
+
+		isAlias := s.isAlias(d)
+		if isAlias {
+			p.idService = max(p.idService, d.service(s.Name))
+		} else if serviceHasProgress {
 			continue
 		}
 
@@ -118,7 +129,6 @@ func (s *Schedule) addAliases(
 		}
 
 		sameTicks := s.hasTicksOf(d)
-		serviceHasProgress := !p.doneUntil.IsZero()
 		if !sameTicks && serviceHasProgress {
 			// The alias is ignored if its ticks cannot be computed.
 			if cron := s.cronOf(d); cron != nil {
@@ -130,8 +140,7 @@ func (s *Schedule) addAliases(
 
 		p.progressNames = append(p.progressNames, d.progressName)
 		aliasDone = latest(aliasDone, done)
-		s.warnOfPayload(d)
-		if !sameTicks {
+		if !sameTicks || !isAlias {
 			predecessors = append(predecessors, d.progressName)
 		}
 	}
@@ -227,14 +236,4 @@ func (s *Schedule) previousDefinition(stored []definition, own int, p position) 
 	}
 
 	return previous
-}
-
-// warnOfPayload warns once if an alias has another payload, because it may belong to another service.
-func (s *Schedule) warnOfPayload(alias definition) {
-	if alias.payloadDigest != s.configured.payloadDigest && !s.warnedOfPayload {
-		s.warnedOfPayload = true
-		logConflict.Log(s.Logger, watermill.LogFields{
-			"cause": "the schedule " + alias.progressName + " has the same topic and times, but another payload",
-		})
-	}
 }

@@ -65,20 +65,26 @@ type Schedule struct {
 	Store  Store
 	Logger watermill.LoggerAdapter
 
-	configured      definition  // the schedule as it is configured now; set by the first syncPosition
-	carriedTicks    []time.Time // unsent ticks of both the previous and the current expression; see takeOverFrom
-	changeChecked   bool        // the check for a changed expression is done
-	warnedOfPayload bool        // an alias with another payload has been logged
+	configured    definition  // the schedule as it is configured now; set by the first syncPosition
+	carriedTicks  []time.Time // unsent ticks of both the previous and the current expression; see takeOverFrom
+	changeChecked bool        // the check for a changed expression is done
 
 	idPrefix string // makes the message IDs differ from those of other simulations; set only by Simulate
 }
 
-// Message returns the message for a tick. Its ID is a version 8 UUID, because some transports limit IDs to 36
-// characters. The ID depends only on the schedule's name and the tick, because replicas of different releases and
-// service names must derive the same ID.
-func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message {
+// Message returns the message that a service sends for a tick. Its ID is a version 8 UUID, because some transports limit
+// IDs to 36 characters.
+//
+// The ID depends on the service, because a consumer can receive the ticks of several services. Earlier releases
+// omitted the service. An upgrade still repeats no tick, because all releases advance the same progress.
+func (s *Schedule) Message(ctx context.Context, service string, tick time.Time) *message.Message {
 	instant := tick.UTC().Format(time.RFC3339)
-	id := sha256.Sum256([]byte(s.idPrefix + s.Name + "\x00" + instant))
+	source := s.idPrefix + s.Name + "\x00" + instant
+	if service != "" {
+		source += "\x00" + service
+	}
+
+	id := sha256.Sum256([]byte(source))
 	id[6] = (id[6] & 0x0f) | 0x80 // the version
 	id[8] = (id[8] & 0x3f) | 0x80 // the variant
 	uuid := fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
@@ -198,7 +204,7 @@ func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Tim
 	var messages []*message.Message
 	for _, tick := range ticks {
 		if !p.wasSentByAlias(tick) {
-			messages = append(messages, s.Message(ctx, tick))
+			messages = append(messages, s.Message(ctx, p.idService, tick))
 		}
 	}
 
