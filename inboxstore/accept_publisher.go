@@ -1,15 +1,20 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -34,8 +39,9 @@ type PublisherConfig struct {
 // can replace a broker. Publish accepts each message for every consumer of its topic, in the unit
 // of work of the message's context.
 //
-// A duplicate is not an error, unless its payload differs from the stored message. Publish then
-// returns [outboxstore.ErrConflict].
+// A duplicate is not an error. Publish returns [outboxstore.ErrConflict] as [Store.Accept] does, and
+// has then stored its other messages. Like [outboxstore.Store.Publisher], it also returns that error
+// for an ID that one handler run or Do callback repeats with other details.
 //
 // The publisher treats a message that lacks its handler's context as [outboxstore.Store.Publisher] does.
 //
@@ -66,39 +72,93 @@ type publisher struct {
 
 // Publish implements [message.Publisher].
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
-	consumers := []string{topic}
-	if p.cfg.Consumers != nil {
-		consumers = p.cfg.Consumers[topic]
-		if len(consumers) == 0 {
-			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
-		}
+	consumers := p.consumersOf(topic)
+	if len(consumers) == 0 {
+		return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
 	}
 
+	var (
+		conflict   error
+		sentByCall knownid.Sent // for the messages that belong to no handler run or transaction
+	)
 	for _, msg := range messages {
-		envelopes := make([]Envelope, len(consumers))
-		for i, consumer := range consumers {
-			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
-
-			// A message that the inbox has delivered still carries the idempotency key of its stored row. The
-			// application has not set that key for this publish, so it must not make the new message a duplicate.
-			if delivery.OptionsOf(msg).KeyInherited {
-				envelopes[i].IdempotencyKey = ""
-			}
-		}
+		envelopes := envelopesFor(consumers, topic, msg)
 
 		results, err := p.accept(msg.Context(), envelopes)
-		if err != nil {
+		if err != nil && !errors.Is(err, outboxstore.ErrConflict) {
 			return err
 		}
 
-		for _, r := range results {
-			if r.Conflict {
-				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
-			}
+		sent := cmp.Or(output.SentBy(msg.Context(), p.store.UnitOfWork()), &sentByCall)
+		repeatErr := p.rejectChangedRepeat(sent, envelopes, results)
+		conflict = cmp.Or(conflict, err, repeatErr) // the later messages are still stored
+	}
+
+	return conflict
+}
+
+// AcceptsFor reports whether the publisher stores the messages of topic for a consumer of the inbox that uses work.
+// Package router uses it to reject a message that a handler sends to itself through the outbox.
+func (p publisher) AcceptsFor(work *uow.UnitOfWork, topic, consumer string) bool {
+	return p.store.UnitOfWork() == work && slices.Contains(p.consumersOf(topic), consumer)
+}
+
+func (p publisher) consumersOf(topic string) []string {
+	if p.cfg.Consumers == nil {
+		return []string{topic}
+	}
+	return p.cfg.Consumers[topic]
+}
+
+// envelopesFor returns an envelope of msg for each consumer.
+func envelopesFor(consumers []string, topic string, msg *message.Message) []Envelope {
+	e := outboxstore.FromMessage(topic, msg)
+
+	// A message that the inbox has delivered still carries the idempotency key of its stored row. The
+	// application has not set that key for this publish, so it must not make the new message a duplicate.
+	if delivery.OptionsOf(msg).KeyInherited {
+		e.IdempotencyKey = ""
+	}
+
+	envelopes := make([]Envelope, len(consumers))
+	for i, consumer := range consumers {
+		envelopes[i] = Envelope{Consumer: consumer, Envelope: e}
+	}
+
+	return envelopes
+}
+
+// rejectChangedRepeat adds the envelopes of one message to sent. It returns [outboxstore.ErrConflict] if sent has the
+// message's ID with other details. results are those of Accept.
+func (p publisher) rejectChangedRepeat(sent *knownid.Sent, envelopes []Envelope, results []Result) (conflict error) {
+	msg := output.WithDelayInMetadata(envelopes[0].Message)
+
+	for i, r := range results {
+		if r.Conflict {
+			continue
+		}
+
+		e := &envelopes[i]
+		published := output.Published{
+			To:             output.Destination{Work: p.store.UnitOfWork(), Consumer: e.Consumer},
+			Message:        msg,
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+			OrderingKey:    e.OrderingKey,
+			DueAt:          e.DueAt,
+		}
+		if r.Outcome == AlreadyAccepted {
+			stored := &r.Envelope
+			published.DuplicateOf = inbox.Key{MessageID: stored.Message.UUID, Tenant: stored.Tenant, IdempotencyKey: stored.IdempotencyKey}
+		}
+
+		if published.ConflictsWithin(sent) {
+			delivery.RecordConflict(msg.Context())
+			conflict = fmt.Errorf("%w: consumer %q, ID %q: %s", outboxstore.ErrConflict, e.Consumer, msg.UUID, output.RepeatAdvice)
 		}
 	}
 
-	return nil
+	return conflict
 }
 
 // accept stores the envelopes in the transaction of ctx. It commits a separate transaction instead if there is none and

@@ -164,6 +164,10 @@ func (valuelessContext) Value(any) any { return nil }
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata. It may overwrite
 // the elements of envelopes with those copies, and may draw a number from the outbox's sequence.
 func (buf *sharedTxBuffer) add(ctx context.Context, envelopes []Envelope) error {
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return err
+	}
+
 	envelopes = withInheritedTenants(ctx, withDelays(ctx, envelopes))
 	if err := buf.dedup.table.validateEnvelopes(ctx, envelopes); err != nil {
 		return err
@@ -261,7 +265,8 @@ func (buf *sharedTxBuffer) Flush() error {
 	}
 
 	// The stored row of a duplicate may come from a later handler. Without the buffer, the buffered
-	// message would have been inserted first, and the later one would have been the duplicate.
+	// message would have been inserted first, and the later one would have been the duplicate. Only a
+	// run without the buffer can also tell which handler has caused a conflict.
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Outcome != Enqueued }) {
 		return errOutputDuplicate
 	}

@@ -1,6 +1,7 @@
 package outboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -59,9 +59,15 @@ type PublisherConfig struct {
 // another unit of work. The handler or callback then fails too, even if it ignores the error. If the store's
 // pool has an ambient database with [uow.DryRun], Publish commits such a message separately instead of failing.
 //
-// Publish returns [ErrConflict] if the outbox has a message with the same topic and ID but a
-// different payload, or with the same idempotency key but a different topic. It also returns
-// ErrConflict for a duplicate of a canceled message. It skips any other duplicate without an error.
+// Publish returns [ErrConflict] as [Store.Append] does, and has then stored its other messages. It also
+// returns ErrConflict if one run of a handler, or one Do callback, repeats a topic and ID with other
+// metadata, another due time or another ordering key, unless the idempotency keys match. A leased
+// handler's conflict fails its delivery instead, when the buffered messages are inserted.
+//
+// A handler with an inbox cannot publish the ID of its message to its own topic, because the inbox
+// would not deliver it. Publish then fails with the event message_republished, and stores nothing.
+//
+// Publish skips a duplicate without an error.
 // During a dry run, it logs the event dry_run_duplicate_skipped once per call site. Likewise, it logs
 // dry_run_message_invalid if it rejects a message, such as one above [MaxPayload].
 //
@@ -81,9 +87,6 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 
 	var noDescribeFuncs []func(*Envelope)
 	envelopes := envelopesOf(topic, messages, noDescribeFuncs)
-	if err := rejectOwnMessages(ctx, envelopes); err != nil {
-		return err
-	}
 
 	if lostcontext.FollowsDryRunWrites(ctx, s.UnitOfWork()) {
 		return stageSeparately(ctx, s, envelopes)
@@ -160,9 +163,10 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		return err
 	}
 
-	for i, e := range envelopes {
-		if err := rejectOwnMessages(e.Message.Context(), envelopes[i:i+1]); err != nil {
-			return err
+	// Append checks this too, but it may be called for only some of the messages, or after the handler has returned.
+	for _, e := range envelopes {
+		if err := delivery.CheckPublished(e.Message.Context(), e.Topic, e.Message); err != nil {
+			return wrap("publish", err)
 		}
 	}
 
@@ -181,20 +185,24 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	}
 
 	// Write each sequence of consecutive messages with the same destination in one call, which preserves their order.
+	var conflict error
 	for from := 0; from < len(envelopes); {
 		end := from + 1
 		for end < len(envelopes) && to[end] == to[from] {
 			end++
 		}
 
-		if err := p.write(to[from], envelopes[from:end]); err != nil {
+		err := p.write(to[from], envelopes[from:end])
+		if errors.Is(err, ErrConflict) {
+			conflict = cmp.Or(conflict, err) // the later messages are still stored
+		} else if err != nil {
 			return err
 		}
 
 		from = end
 	}
 
-	return nil
+	return conflict
 }
 
 // destination is the transaction or the buffer of a message. The zero value stands for the separate
@@ -329,36 +337,6 @@ func envelopesOf(topic string, messages []*message.Message, describe []func(*Env
 	return envelopes
 }
 
-// appendFailingOnConflict appends envelopes in the transaction of ctx. Append skips duplicates and reports them only in
-// its results, which a Watermill publisher cannot return. This function therefore returns [ErrConflict] if skipping
-// would lose a message: if the existing row was canceled, or holds a different message.
-func appendFailingOnConflict(ctx context.Context, store appender, envelopes []Envelope) ([]Result, error) {
-	results, err := store.Append(ctx, envelopes...)
-	if err != nil {
-		return nil, err
-	}
-
-	for i, r := range results {
-		if r.canceled {
-			return nil, fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
-				ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
-		}
-
-		// For a duplicate, r.Envelope is the existing row. If its topic differs, it has matched by its idempotency key.
-		// With the same key and topic but another ID, a different payload is an ordinary duplicate. A new row passes
-		// both checks, because its result holds the caller's own envelope.
-		sameTopic := r.Envelope.Topic == envelopes[i].Topic
-		sameID := sameTopic && r.Envelope.Message.UUID == envelopes[i].Message.UUID
-		sameIDOtherPayload := sameID && r.Conflict
-		sameKeyOtherTopic := !sameTopic
-		if sameIDOtherPayload || sameKeyOtherTopic {
-			return nil, fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
-		}
-	}
-
-	return results, nil
-}
-
 // hasTransactionOrCollector reports whether the message's context has a buffer from [collect] or a
 // transaction, even one that has ended or belongs to another unit of work.
 func (p publisher) hasTransactionOrCollector(e Envelope) bool {
@@ -395,11 +373,7 @@ func (p publisher) commitForDryRun(envelopes []Envelope) error {
 	return p.commitInNewTransaction(ctx, envelopes)
 }
 
-// commitInNewTransaction inserts the messages in one transaction, which it begins with ctx and retries after a
-// transient conflict.
+// commitInNewTransaction inserts the messages in one transaction, which it begins with ctx.
 func (p publisher) commitInNewTransaction(ctx context.Context, envelopes []Envelope) error {
-	site := siteOfCaller(p.store.UnitOfWork())
-	return p.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
-		return appendLoggingSkipped(ctx, p.store, envelopes, site)
-	}, uow.Retry(sqlrun.MaxTxRetries))
+	return commitPublished(ctx, p.store, envelopes, siteOfCaller(p.store.UnitOfWork()))
 }

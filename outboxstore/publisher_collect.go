@@ -192,7 +192,7 @@ func insertCollectedMessages(ctx context.Context, store appender, entries []coll
 		envelopes[i] = entry.envelope
 	}
 
-	results, err := appendFailingOnConflict(ctx, store, envelopes)
+	results, err := appendPublished(ctx, store, envelopes)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -86,9 +85,9 @@ func (t *sqlTable) validateEnvelopes(ctx context.Context, envelopes []Envelope) 
 	return err
 }
 
-// appendLoggingSkipped is like [appendFailingOnConflict], and logs the skipped duplicates under site.
+// appendLoggingSkipped is like [appendPublished], and logs the skipped duplicates under site.
 func appendLoggingSkipped(ctx context.Context, store appender, envelopes []Envelope, site dryRunSite) error {
-	results, err := appendFailingOnConflict(ctx, store, envelopes)
+	results, err := appendPublished(ctx, store, envelopes)
 	if err != nil {
 		return err
 	}
@@ -107,7 +106,5 @@ func stageSeparately(ctx context.Context, store appender, envelopes []Envelope) 
 	ctx, cancel := lostcontext.ForSeparateCommit(ctx)
 	defer cancel()
 
-	return store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
-		return appendLoggingSkipped(ctx, store, envelopes, site)
-	}, uow.Retry(sqlrun.MaxTxRetries))
+	return commitPublished(ctx, store, envelopes, site)
 }

@@ -49,6 +49,20 @@ type Published struct {
 	DuplicateOf inbox.Key
 }
 
+// WithDelayInMetadata returns msg, or a copy of it whose metadata has the delay of its context.
+func WithDelayInMetadata(msg *message.Message) *message.Message {
+	ctx := msg.Context()
+	d, _ := Delay(ctx)
+	if d.IsZero() || OverridesContextDelay(ctx, msg) {
+		return msg
+	}
+
+	delayed := msg.Copy()
+	delayed.SetContext(ctx)
+	delay.Message(delayed, d)
+	return delayed
+}
+
 // hashSeed differs between processes, so the hashes must not be stored.
 var hashSeed = maphash.MakeSeed()
 
