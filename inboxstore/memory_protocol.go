@@ -41,11 +41,6 @@ func (m memoryProtocol) FailureCount(ctx context.Context, key inbox.Key) (int, e
 	return m.shared.failureCount(ctx, key)
 }
 
-// HasFailed implements [storeapi.Lookups].
-func (m memoryProtocol) HasFailed(ctx context.Context, key inbox.Key, skipCount bool) (bool, error) {
-	return m.shared.hasFailed(ctx, key, skipCount)
-}
-
 // ReadCopy implements [storeapi.Lookups].
 func (m memoryProtocol) ReadCopy(ctx context.Context, key inbox.Key) (ident.Copy, error) {
 	return m.retries.readCopy(ctx, key)

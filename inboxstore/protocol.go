@@ -62,14 +62,6 @@ func (s sqlProtocol) FailureCount(ctx context.Context, key inbox.Key) (int, erro
 	return s.shared.failureCount(ctx, key)
 }
 
-// HasFailed implements [storeapi.Lookups].
-func (s sqlProtocol) HasFailed(ctx context.Context, key inbox.Key, skipCount bool) (bool, error) {
-	if err := s.Validate(); err != nil {
-		return false, err
-	}
-	return s.shared.hasFailed(ctx, key, skipCount)
-}
-
 // ReadCopy implements [storeapi.Lookups].
 func (s sqlProtocol) ReadCopy(ctx context.Context, key inbox.Key) (ident.Copy, error) {
 	if err := s.Validate(); err != nil {

@@ -12,28 +12,6 @@ import (
 // This file finds out, for both stores, whether a running message has failed before. Its failure count is not enough,
 // because the count is deleted when the message becomes dead. Its row retains the last error, also after a replay.
 
-// hasFailed implements [delivery.FailureCheck].
-func (c *components) hasFailed(ctx context.Context, key inbox.Key, skipCount bool) (bool, error) {
-	claim := deliveryClaim(ctx, key)
-	if claim == nil || claim.belongsTo(c.storeID) {
-		failed, err := c.retries.hasFailed(ctx, key, skipCount)
-		return failed, wrap("read earlier failures", err)
-	}
-
-	// The subscriber uses another store than the handler. That store has the row, but Fail counts in this one.
-	if !skipCount {
-		count, err := c.retries.failureCount(ctx, key)
-		if err != nil {
-			return false, wrap("read failure count", err)
-		}
-		if count > 0 {
-			return true, nil
-		}
-	}
-
-	return claim.store.hasFailed(ctx, key, skipCount)
-}
-
 // hasFailed reads in the transaction of ctx if there is one, because a handler may hold the pool's only connection. It
 // locks nothing.
 func (s *sqlRetries) hasFailed(ctx context.Context, key inbox.Key, skipCount bool) (failed bool, err error) {

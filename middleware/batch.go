@@ -224,7 +224,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		return nil, b.cfg.UnitOfWork.reportExpiredBeforeStart(b.work, msg, when, m.ctx.Err())
 	}
 	if done == nil { // a batch has processed or skipped the message
-		return nil, nil
+		return nil, m.result
 	}
 
 	// The leader starts no other message until unblockLeader closes done. That normally happens when this function

@@ -61,6 +61,7 @@ type member struct {
 	queuedAt      time.Time // when the wait for a transaction began
 	unblockLeader func()    // Batch only: closes the answer early, so that the leader continues; idempotent
 	failedBefore  bool      // Batch only; see failedIDs
+	result        error     // what the delivery returns after sendFinished
 
 	// Shared only.
 	loan     uowapi.Loan             // the message's use of the shared transaction; nil after a rollback

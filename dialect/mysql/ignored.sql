@@ -25,5 +25,6 @@ JSON_TABLE($2, '$[*]' COLUMNS (n FOR ORDINALITY, id VARBINARY(255) PATH '$.id', 
 -- name: drop_ignored
 {history};
 DELETE m, k FROM {ignored} STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = $1 AND m.message_id = g.id
-{with_key};
+{with_key}
+WHERE m.state = 'p';
 DELETE o FROM {ignored} {row inbox_stored} WHERE g.seq > 0 AND o.state = 'processed';

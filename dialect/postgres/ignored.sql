@@ -31,12 +31,12 @@ ROWS FROM (json_to_recordset($2::text::json) AS (id text, seq bigint)) WITH ORDI
 -- name: before_drop_ignored
 {while_small 48, ARRAY['inbox_messages', 'inbox_stored']};
 
--- Like read_history, but also deletes the inbox rows of the messages, and the rows of inbox_stored
--- that the fence has marked as processed.
+-- Like read_history, but also deletes the rows of inbox_messages and inbox_stored that the
+-- transaction has marked as processed for the messages.
 -- name: drop_ignored
 WITH inbox_rows AS (
     DELETE FROM inbox_messages AS m USING {ignored}
-    WHERE m.consumer = ANY (ARRAY[$1::text]) AND m.message_id = ANY (ARRAY[g.id])
+    WHERE m.consumer = ANY (ARRAY[$1::text]) AND m.message_id = ANY (ARRAY[g.id]) AND (m.state = 'p') IS TRUE
 ), stored_rows AS (
     DELETE FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT g.seq FROM {ignored} WHERE g.seq > 0)) AND (o.state = 'processed') IS TRUE

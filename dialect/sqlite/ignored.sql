@@ -14,7 +14,7 @@ WHERE o.consumer = q.name AND {selective o.message_id = g.value ->> 'id'} AND +o
 
 -- name: delete_ignored_inbox_rows
 DELETE FROM inbox_messages
-WHERE consumer = ?1 AND {selective message_id IN (SELECT g.value ->> 'id' FROM json_each(?2) AS g)};
+WHERE consumer = ?1 AND {selective message_id IN (SELECT g.value ->> 'id' FROM json_each(?2) AS g)} AND +state = 'p';
 
 -- name: delete_ignored_stored_rows
 DELETE FROM inbox_stored AS o

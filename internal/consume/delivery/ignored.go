@@ -17,8 +17,11 @@ type History struct {
 	HasCount bool
 }
 
-// ErrIgnored fails a run in which a cqrs processor has ignored a message that had failed before. The error rolls back
-// the inbox row, and shows the application's middlewares that the message is not processed. Whatever they return,
+// MustRun reports whether the inbox delivers a message that has failed in its handler, or has been dead. d may be nil.
+func (d *Delivery) MustRun() bool { return d != nil && d.Stored != nil && d.Stored.MustRun }
+
+// ErrIgnored fails a run in which a cqrs processor has ignored a message that must run; see [History]. The error rolls
+// back the inbox row, and shows the application's middlewares that the message is not processed. Whatever they return,
 // middleware.Attempts then marks the message as dead.
 var ErrIgnored = errors.New("cqrs ignored a message that had failed before")
 

@@ -73,6 +73,7 @@ type Inbox interface {
 	Leases
 	Failures
 	Lookups
+	Ignored
 	Renames
 
 	// SQL returns the operations that only the SQL store has.
@@ -181,13 +182,6 @@ type Lookups interface {
 	// is one.
 	FailureCount(ctx context.Context, key inbox.Key) (int, error)
 
-	// HasFailed reports whether the store has recorded a failure of a running message: the message has spent an attempt,
-	// has been dead, or was nacked into the retry queue. It reads in the transaction of ctx, if there is one.
-	//
-	// skipCount is set if the caller knows that the failure count shows no earlier delivery. The count is then ignored,
-	// because under CountBeforeStart it includes the running delivery.
-	HasFailed(ctx context.Context, key inbox.Key, skipCount bool) (bool, error)
-
 	// ReadCopy returns the retrying or dead message with the ID of key. Its Message is nil if there is none.
 	ReadCopy(ctx context.Context, key inbox.Key) (identity.Copy, error)
 
@@ -198,6 +192,17 @@ type Lookups interface {
 	// HasTenantKeys reports whether consumer has an inbox row with both a tenant and an idempotency key. The records of
 	// its dead hook count too. It does not use the transaction of ctx.
 	HasTenantKeys(ctx context.Context, consumer string) (bool, error)
+}
+
+// Ignored are the operations for messages that a cqrs processor has ignored.
+type Ignored interface {
+	// ReadHistory returns what the failure count and the stored rows with the ID of key say about its message. It omits
+	// those of a different message with that ID. It reads in the transaction of ctx, if there is one, and locks nothing.
+	ReadHistory(ctx context.Context, key inbox.Key) (delivery.History, error)
+
+	// DropIgnored undoes TryBegin for messages of one consumer, in the transaction of ctx, and returns the history of
+	// each. It deletes their inbox rows, and also the stored rows of those that Accept stored. keys must not be empty.
+	DropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error)
 }
 
 // Renames are the operations for a consumer that has a former name.

@@ -1,0 +1,204 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// This file reads the history of messages that a cqrs processor has ignored, and deletes their rows in a shared
+// transaction. Any other transaction is rolled back instead.
+
+// historyEntry is a failure count, or an unfinished or dead row, that has the ID of an ignored message.
+type historyEntry struct {
+	state   string    // of the row, or failureCounted
+	key     inbox.Key // empty for a failure count, which has no tenant or digest
+	mustRun bool
+}
+
+// failureCounted is the state of a failure count in the results of read_history.
+const failureCounted = "counted"
+
+// historyOf returns the history of the message with key, given the entries that have its ID.
+func historyOf(key inbox.Key, entries []historyEntry) (history delivery.History) {
+	var count *historyEntry
+	countIsOthers := false
+
+	for _, entry := range entries {
+		switch {
+		case entry.state == failureCounted:
+			count = &entry
+		case hasSameContent(entry.key, key):
+			history.MustRun = history.MustRun || entry.mustRun
+		case entry.state != storedDead: // a dead message has no count
+			countIsOthers = true
+		}
+	}
+
+	if count != nil && !countIsOthers {
+		history.HasCount = true
+		history.MustRun = history.MustRun || count.mustRun
+	}
+	return history
+}
+
+// hasSameContent reports whether two messages are duplicates apart from their idempotency keys. Events of different
+// types can share a key, and the death of an ignored one would replace the row of the event that has failed.
+func hasSameContent(stored, ignored inbox.Key) bool {
+	stored.IdempotencyKey = ""
+	return knownid.Judge(knownid.Earlier{Key: stored}, ignored) == knownid.Duplicate
+}
+
+// ReadHistory implements [storeapi.Ignored].
+func (s sqlProtocol) ReadHistory(ctx context.Context, key inbox.Key) (delivery.History, error) {
+	if err := s.Validate(); err != nil {
+		return delivery.History{}, err
+	}
+
+	var histories []delivery.History
+	read := func(ctx context.Context) (err error) {
+		histories, err = s.dedup.queryHistories(ctx, "read_history", []inbox.Key{key})
+		return err
+	}
+
+	// The handler's transaction may hold the pool's only connection.
+	var err error
+	if sqlrun.InTransaction(ctx, s.work) {
+		err = read(ctx)
+	} else {
+		err = s.db.InReadTx(ctx, read)
+	}
+	if err != nil {
+		return delivery.History{}, wrap("read earlier failures", err)
+	}
+
+	return histories[0], nil
+}
+
+// DropIgnored implements [storeapi.Ignored].
+func (s sqlProtocol) DropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+
+	histories, err := s.dedup.dropIgnored(ctx, keys)
+	if err != nil {
+		return nil, wrap("delete ignored messages", err)
+	}
+
+	if err := s.queue.intakes.deleteInboxRowsOf(ctx, keys); err != nil {
+		return nil, wrap("delete ignored messages in their intakes", err)
+	}
+
+	return histories, nil
+}
+
+// dropIgnored deletes the inbox rows of keys, and the stored rows of those that Accept stored.
+func (s *sqlDedup) dropIgnored(ctx context.Context, keys []inbox.Key) (histories []delivery.History, err error) {
+	if s.db.Has("drop_ignored") {
+		err = s.db.WithoutScansIfSmall(ctx, "before_drop_ignored", func() (err error) {
+			histories, err = s.queryHistories(ctx, "drop_ignored", keys)
+			return err
+		})
+		return histories, err
+	}
+
+	// SQLite needs a statement for each table.
+	args := s.ignoredArgs(keys)
+	for _, statement := range []string{"delete_ignored_inbox_rows", "delete_ignored_stored_rows"} {
+		if _, err := s.db.Exec(ctx, statement, args...); err != nil {
+			return nil, err
+		}
+	}
+	return s.queryHistories(ctx, "read_history", keys)
+}
+
+// queryHistories runs a statement with the results of read_history, and returns the history of each key.
+func (s *sqlDedup) queryHistories(ctx context.Context, statement string, keys []inbox.Key) ([]delivery.History, error) {
+	entries := make([][]historyEntry, len(keys))
+
+	err := s.db.Each(ctx, statement, s.ignoredArgs(keys), func(scan sqlrun.Scan) error {
+		var (
+			position int
+			entry    historyEntry
+			queue    string
+			digest   sql.NullInt64
+			payload  []byte
+			metadata *string
+		)
+		if err := scan(&position, &entry.mustRun, &entry.state, &queue, &entry.key.Tenant, &digest, &payload, &metadata); err != nil {
+			return err
+		}
+
+		slot := position - 1
+		if entry.state != failureCounted {
+			entry.key.MessageID = keys[slot].MessageID
+			entry.key.Digest = digest.Int64
+		}
+
+		if metadata != nil { // an earlier release has stored the row without a digest
+			msg, origin := rowformat.Parse(queue, entry.key.MessageID, payload, *metadata)
+			if !origin.Edited {
+				entry.key.Digest = knownid.Digest(entry.key.MessageID, msg.Payload, msg.Metadata)
+			}
+		}
+
+		entries[slot] = append(entries[slot], entry)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	histories := make([]delivery.History, len(keys))
+	for i, key := range keys {
+		histories[i] = historyOf(key, entries[i])
+	}
+	return histories, nil
+}
+
+// ignoredArgs returns the arguments of the statements in ignored.sql. keys must not be empty.
+func (s *sqlDedup) ignoredArgs(keys []inbox.Key) []any {
+	type wireMessage struct {
+		ID  string `json:"id"`
+		Seq int64  `json:"seq"`
+	}
+
+	messages := make([]wireMessage, len(keys))
+	for i, key := range keys {
+		messages[i].ID = key.MessageID
+		if claim := acceptedClaim(s.db.Work(), key); claim != nil {
+			messages[i].Seq = claim.lease.Seq
+		}
+	}
+
+	return []any{keys[0].Consumer, sqlrun.JSON(messages)}
+}
+
+// deleteInboxRowsOf deletes the inbox rows that the accepted messages among keys have in their intakes, which would
+// skip a resend.
+func (s sqlIntakes) deleteInboxRowsOf(ctx context.Context, keys []inbox.Key) error {
+	var intakes []*rowformat.Intake
+	for _, key := range keys {
+		if claim := acceptedClaim(s.db.Work(), key); claim != nil && claim.stored.Intake.HasRow() {
+			intakes = append(intakes, claim.stored.Intake)
+		}
+	}
+	if len(intakes) == 0 {
+		return nil
+	}
+
+	return s.db.WithoutScansThenRestore(func(ctx context.Context) error {
+		for _, in := range intakes {
+			if err := s.deleteInboxRow(ctx, in); err != nil {
+				return err
+			}
+		}
+		return nil
+	})(ctx)
+}
