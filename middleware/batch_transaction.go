@@ -197,11 +197,11 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 
 	// Outgoing messages inherit the tenant of their context. The batch's output belongs to no single message, so it
 	// gets a tenant only if all messages agree.
-	ctx = delivery.WithTenant(ctx, commonTenant(t.freshMembers))
+	handling := &delivery.Handling{Context: delivery.WithTenant(ctx, commonTenant(t.freshMembers)), Keys: keys}
 
 	var produced []*message.Message
 	t.beginEffects(ctx)
-	produced, handlerErr = t.batcher.callHandler(&delivery.Handling{Context: ctx, Keys: keys}, messages)
+	produced, handlerErr = t.batcher.callHandler(handling, messages)
 	t.endEffects(len(produced) > 0)
 	if handlerErr != nil {
 		return handlerErr
@@ -213,7 +213,7 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 		}
 	}
 
-	handlerErr = insertOutput(ctx, t.batcher.cfg.Outbox, produced)
+	handlerErr = insertOutput(handling, t.batcher.cfg.Outbox, produced)
 	return handlerErr
 }
 
