@@ -6,14 +6,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
 // An earlier process has nacked the message, so only a failure count shows that a handler wanted it.
 func TestB7_CQRSIgnoresAMessageWithOnlyAFailureCount(t *testing.T) {
 	s := newRefunds(t)
-	_, err := inboxtest.Protocol(s.inbox).Fail(t.Context(), delivery.Failure{Consumer: "refunds", MessageID: "a", Error: "the provider is down"})
+	failure := delivery.Failure{Consumer: "refunds", MessageID: "a", Error: "the provider is down"}
+	_, err := storeapi.InboxOf(s.inbox).Fail(t.Context(), failure, delivery.Details{FailedInHandler: true})
 	require.NoError(t, err)
 
 	s.renamed.Store(true)
@@ -23,4 +24,18 @@ func TestB7_CQRSIgnoresAMessageWithOnlyAFailureCount(t *testing.T) {
 	s.send("a", "Refund")
 
 	require.Contains(t, s.await("a", "dead").LastError, "cqrs ignored")
+}
+
+func TestB7_CQRSDeletesTheCountOfAMiddlewaresFailure(t *testing.T) {
+	s := newRefunds(t)
+	failure := delivery.Failure{Consumer: "refunds", MessageID: "event", Error: "the circuit breaker is open"}
+	_, err := storeapi.InboxOf(s.inbox).Fail(t.Context(), failure, delivery.Details{})
+	require.NoError(t, err)
+
+	s.addEventHandler()
+	testutil.Run(t, s)
+
+	s.send("event", "OrderPlaced")
+
+	s.awaitIgnored("event")
 }

@@ -37,6 +37,7 @@ type refunds struct {
 	renamed      atomic.Bool // the handler expects another name than "Refund"
 	providerDown atomic.Bool // the handler fails
 	deadHooks    atomic.Int32
+	offered      sync.Map // the IDs of the messages that have reached the processor
 }
 
 func newRefunds(t *testing.T, change ...func(*router.Config)) *refunds {
@@ -62,13 +63,14 @@ func newRefunds(t *testing.T, change ...func(*router.Config)) *refunds {
 // refundMarshaler simulates a release that renames the type, without a restart.
 type refundMarshaler struct {
 	cqrs.JSONMarshaler
-	renamed *atomic.Bool
+	service *refunds
 }
 
 func (refundMarshaler) Name(any) string { return "Refund" }
 
 func (m refundMarshaler) NameFromMessage(msg *message.Message) string {
-	if m.renamed.Load() {
+	m.service.offered.Store(msg.UUID, true)
+	if m.service.renamed.Load() {
 		return "FormerName"
 	}
 	return m.JSONMarshaler.NameFromMessage(msg)
@@ -87,7 +89,7 @@ func (s *refunds) addCommandHandler() {
 		SubscriberConstructor: func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 			return router.Configure(s.subscriber(), s.settings), nil
 		},
-		Marshaler: refundMarshaler{renamed: &s.renamed},
+		Marshaler: refundMarshaler{service: s},
 	})
 	require.NoError(s.t, err)
 	require.NoError(s.t, processor.AddHandlers(cqrs.NewCommandHandler("refunds", s.handle)))
@@ -103,7 +105,7 @@ func (s *refunds) addEventHandlerTo(r *message.Router, onHandle cqrs.EventProces
 		},
 		OnHandle:          onHandle,
 		AckOnUnknownEvent: true,
-		Marshaler:         refundMarshaler{renamed: &s.renamed},
+		Marshaler:         refundMarshaler{service: s},
 	})
 	require.NoError(s.t, err)
 	require.NoError(s.t, processor.AddHandlers(cqrs.NewEventHandler("refunds", s.handle)))
@@ -116,7 +118,7 @@ func (s *refunds) addGroup() {
 			return router.Configure(s.subscriber(), s.settings), nil
 		},
 		AckOnUnknownEvent: true,
-		Marshaler:         refundMarshaler{renamed: &s.renamed},
+		Marshaler:         refundMarshaler{service: s},
 	})
 	require.NoError(s.t, err)
 	require.NoError(s.t, processor.AddHandlersGroup("refunds", cqrs.NewGroupEventHandler(s.handle)))
@@ -155,6 +157,17 @@ func (s *refunds) await(id, state string) (finding inbox.Finding) {
 	}, testutil.Showing(s.log.String))
 
 	return finding
+}
+
+// awaitIgnored waits until the processor has received a message, and the inbox has no record of it.
+func (s *refunds) awaitIgnored(id string) {
+	s.t.Helper()
+
+	testutil.Eventually(s.t, "the delivery of "+id, func() bool {
+		_, offered := s.offered.Load(id)
+		return offered
+	})
+	s.await(id, "")
 }
 
 // sendFailingRefund leaves the message "a" retrying, and lets later runs succeed.
@@ -511,15 +524,6 @@ func TestB7_CQRSGroupIgnoresEventsThatNeverFailed(t *testing.T) {
 
 			s.retryRefund()
 		},
-		"given up behind a blocked key, and replayed": func(s *refunds) {
-			s.sendFailingRefund()
-			s.send("event", unknown)
-			_, err := s.inbox.GiveUp(s.t.Context(), s.await("event", "blocked").Seq)
-			require.NoError(s.t, err)
-
-			s.retryRefund()
-			s.replay("event", "processed")
-		},
 		"scheduled": func(s *refunds) {
 			envelope := outboxstore.Envelope{Topic: "in", Message: namedMessage("event", unknown), DueAt: time.Now().Add(50 * time.Millisecond)}
 			_, err := s.inbox.AcceptOwn(s.t.Context(), inboxstore.Envelope{Consumer: "refunds", Envelope: envelope})
@@ -535,9 +539,26 @@ func TestB7_CQRSGroupIgnoresEventsThatNeverFailed(t *testing.T) {
 
 			deliver(s)
 
-			s.await("event", "processed")
+			s.awaitIgnored("event")
 		})
 	}
+}
+
+func TestB7_CQRSIgnoresTheReplayOfAnEventThatOnlyWaited(t *testing.T) {
+	s := newRefunds(t)
+	s.settings.OrderingKey = func(*message.Message) string { return "account" }
+	s.addGroup()
+	testutil.Run(t, s)
+
+	s.sendFailingRefund()
+	s.send("event", "OrderPlaced")
+	_, err := s.inbox.GiveUp(t.Context(), s.await("event", "blocked").Seq)
+	require.NoError(t, err)
+
+	s.retryRefund()
+	s.replay("event", "dead")
+
+	require.Contains(t, s.await("event", "dead").LastError, "cqrs ignored")
 }
 
 // CountBeforeStart records a failure before each run, in case the process crashes.
@@ -548,7 +569,7 @@ func TestB7_CQRSIgnoresAnEventWithAnAdvanceCount(t *testing.T) {
 
 	s.send("event", "OrderPlaced")
 
-	s.await("event", "processed")
+	s.awaitIgnored("event")
 }
 
 // The inbox stores an error for a nacked accepted message, as after an outage, although the message has not failed.
@@ -571,6 +592,6 @@ func TestB7_CQRSIgnoresAnEventAfterAnInterruption(t *testing.T) {
 	_, err := s.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "refunds", Envelope: envelope})
 	require.NoError(t, err)
 
-	s.await("event", "processed")
+	s.awaitIgnored("event")
 	require.EqualValues(t, 2, deliveries.Load())
 }

@@ -14,7 +14,7 @@ import (
 const page = 5
 
 // operations run while no filled message is due. They leave no due message behind.
-var operations = slices.Concat(inboxOperations, bulkOperations, outboxOperations, shortcutOperations, readOperations, searchOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations, throttleOperatorOperations)
+var operations = slices.Concat(inboxOperations, ignoredOperations, bulkOperations, outboxOperations, shortcutOperations, readOperations, searchOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations, throttleOperatorOperations)
 
 // inHandlers holds the operations that run statements without the library's planner settings. Only
 // those statements can get custom plans.
@@ -22,7 +22,7 @@ var inHandlers = slices.DeleteFunc(slices.Clone(operations), func(o operation) b
 	return !slices.Contains([]string{
 		"inbox: deduplicate", "inbox: renamed consumer", "inbox: lease", "inbox: count failures", "inbox: accept and handle",
 		"inbox: retry and replay a broker's message", "inbox: wait behind a retry", "inbox: check an ordering key", "inbox: check several messages",
-		"inbox: summarize the stored messages", "shortcuts: claim", "shortcuts: complete",
+		"inbox: summarize the stored messages", "inbox: drop ignored messages", "shortcuts: claim", "shortcuts: complete",
 		"inbox: reschedule, cancel, find and erase", "outbox: append and forward", "outbox: reschedule, cancel, find and erase",
 	}, o.name)
 })
