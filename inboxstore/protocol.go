@@ -39,7 +39,6 @@ func (s sqlProtocol) SQL() storeapi.SQLInbox {
 	}
 
 	return storeapi.SQLInbox{
-		MoveCopy: s.retries.moveCopy,
 		PurgeLag: s.retention.lag,
 		Erase:    erase,
 		Pauses:   s.operator.pauses,

@@ -84,7 +84,7 @@ type batchTx struct {
 	members      []*member
 	poolSlot     *connpool.Request // the transaction's place in the pool's limit
 	outcomes     []inbox.Outcome   // one per member
-	firsts       *delivery.Firsts  // for each duplicate, the message that came first; only for the log
+	firsts       *delivery.Firsts  // for each duplicate, the message that came first
 	freshMembers []*member         // the members passed to the batch handler
 	phaseStart   time.Time         // start of the current phase, if durations are measured
 }
@@ -207,8 +207,8 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 		return handlerErr
 	}
 
-	for i, m := range t.freshMembers {
-		if err := writeBeforeCommit(contexts[i], m.key); err != nil {
+	for _, messageCtx := range contexts {
+		if err := writeBeforeCommit(messageCtx); err != nil {
 			return err
 		}
 	}
@@ -301,7 +301,7 @@ func (t *batchTx) reportCommitted() (remaining []*member) {
 			remaining = append(remaining, m)
 			continue
 		case inbox.Duplicate:
-			reportDuplicate(m.msg, t.batcher.inbox.metrics, m.key, t.firsts, t.batcher.cfg.Inbox.Logger)
+			m.result = reportDuplicate(m.msg, t.batcher.inbox.metrics, m.key, t.firsts, t.batcher.cfg.Inbox.Logger)
 		default:
 			t.batcher.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}

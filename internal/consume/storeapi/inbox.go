@@ -229,10 +229,9 @@ type Renames interface {
 // SQLInbox has the operations that only the SQL store has. All are nil for the memory store, and all but Erase for an
 // invalid store.
 type SQLInbox struct {
-	MoveCopy identity.CopyMover // replaces a stored row with a dead message
-	PurgeLag purge.LagFunc      // measures how far the oldest deletable row is past its retention
-	Erase    *erasure.Inbox     // is the inbox's part of [Erase]
-	Pauses   *pauses.Table      // holds the paused consumers
+	PurgeLag purge.LagFunc  // measures how far the oldest deletable row is past its retention
+	Erase    *erasure.Inbox // is the inbox's part of [Erase]
+	Pauses   *pauses.Table  // holds the paused consumers
 }
 
 // SealedDedup seals a public interface that needs only [Dedup].
