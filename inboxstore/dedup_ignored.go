@@ -33,7 +33,7 @@ func historyOf(key inbox.Key, entries []historyEntry) (history delivery.History)
 		switch {
 		case entry.state == failureCounted:
 			count = &entry
-		case hasSameContent(entry.key, key):
+		case matchesWithoutKey(entry.key, key):
 			history.MustRun = history.MustRun || entry.mustRun
 		case entry.state != storedDead: // a dead message has no count
 			countIsOthers = true
@@ -47,9 +47,9 @@ func historyOf(key inbox.Key, entries []historyEntry) (history delivery.History)
 	return history
 }
 
-// hasSameContent reports whether two messages are duplicates apart from their idempotency keys. Events of different
+// matchesWithoutKey reports whether two messages are duplicates apart from their idempotency keys. Events of different
 // types can share a key, and the death of an ignored one would replace the row of the event that has failed.
-func hasSameContent(stored, ignored inbox.Key) bool {
+func matchesWithoutKey(stored, ignored inbox.Key) bool {
 	stored.IdempotencyKey = ""
 	return knownid.Judge(knownid.Earlier{Key: stored}, ignored) == knownid.Duplicate
 }
