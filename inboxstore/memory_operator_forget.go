@@ -89,9 +89,8 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 		}
 
 		// A row with an idempotency key has two entries in the map. remove deletes both, so the row is counted once.
-		// ids[0] is the message ID, under which its retry, dead row and failure count are stored.
 		o.dedup.remove(row)
-		o.records.deleteMessage(row.ids[0])
+		o.records.deleteSuperseded(row.key)
 		n++
 	}
 

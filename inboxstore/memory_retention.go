@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
@@ -63,8 +65,8 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 			// or dead row goes with it, because it could otherwise run the processed message again.
 			for _, id := range row.ids {
 				delete(rt.dedup.rows, id)
-				rt.records.deleteMessage(id)
 			}
+			rt.records.deleteSuperseded(row.key)
 			inboxRows++
 		}
 	}
@@ -77,7 +79,7 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	}
 
 	for id, d := range rt.records.dead {
-		if canPurge(d.diedAt, keep.Dead, deadOrFailures) {
+		if backend.Of(keep).Includes(id.consumer) && canPurge(d.diedAt, keep.Dead, deadOrFailures) {
 			delete(rt.records.dead, id)
 			deadOrFailures++
 		}
@@ -86,14 +88,36 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	return inboxRows + contents + deadOrFailures
 }
 
+// deleteSuperseded deletes the retry, the dead row and the failure count of a processed message. A different message
+// with the same ID has not been processed, so its records stay. The caller holds the lock.
+func (t *memoryRecords) deleteSuperseded(processed inbox.Key) {
+	id := messageIdentityOf(processed)
+
+	if dead := t.dead[id]; dead != nil && supersedes(processed, dead.key) {
+		delete(t.dead, id)
+	}
+
+	if retry := t.retrying[id]; retry == nil || supersedes(processed, retry.key) {
+		delete(t.retrying, id)
+		delete(t.failures, id)
+	}
+}
+
+// supersedes reports whether the inbox row with the key processed belongs to the message that has failed.
+func supersedes(processed, failed inbox.Key) bool {
+	return knownid.Judge(knownid.Earlier{Key: processed}, failed) == knownid.Duplicate
+}
+
 // protectedIdempotencyKeys returns the consumer and idempotency key of each dead or retrying message that has no
-// inbox row under its own ID. Purge keeps other messages' inbox rows with these keys, in any
+// inbox row of its own. Purge keeps other messages' inbox rows with these keys, in any
 // tenant, so that a later replay or retry is still recognized as a duplicate. The caller holds the
 // lock.
 func (rt *memoryRetention) protectedIdempotencyKeys() map[inbox.Key]bool {
 	needed := map[inbox.Key]bool{}
 	need := func(id identity, key inbox.Key) {
-		if key.IdempotencyKey != "" && rt.dedup.rows[id] == nil {
+		row := rt.dedup.rows[id]
+		hasOwnRow := row != nil && supersedes(row.key, key)
+		if key.IdempotencyKey != "" && !hasOwnRow {
 			needed[inbox.Key{Consumer: key.Consumer, IdempotencyKey: key.IdempotencyKey}] = true
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -47,6 +48,9 @@ const forgetPageSize = 1000
 //     message as erased unless it was stored, so repeat their erasures first.
 //   - Pending, retrying and dead messages stay stored. A dead hook that has committed does not run again.
 //   - A discarded message has no record, so its redelivery is handled.
+//
+// ForgetProcessed also deletes the consumer's registration, so the retention of a retired consumer no longer
+// delays the purge. A router that runs the consumer registers it again.
 //
 // ForgetProcessed returns [ErrConsumerRunning] if the consumer is live and not paused, and checks that
 // before each chunk. A consumer is live while a router with this store runs it, and for 25 seconds
@@ -135,6 +139,10 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
+	if err := registry.NewTable(work).Forget(ctx, f.consumer); err != nil {
+		return err
+	}
+
 	return f.checkFormerNames(ctx, renames)
 }
 
@@ -184,7 +192,7 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 
 // forgetRow is the inbox row of a processed message.
 type forgetRow struct {
-	id         string
+	key        inbox.Key
 	recordedAt time.Time // when the inbox row was recorded
 
 	// The numbers of the rows that can record a cancellation or an erasure, or 0 if there is no such row. storedSeq is
@@ -223,7 +231,7 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 		var keys []inbox.Key
 		var seqs []int64
 		for _, row := range page.rows {
-			keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: row.id})
+			keys = append(keys, row.key)
 			if row.storedSeq != 0 {
 				seqs = append(seqs, row.storedSeq)
 			}
@@ -238,12 +246,11 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 		}
 
 		// delete_inbox deletes the inbox rows of the listed messages, if they are processed.
-		list := messageList(keys)
-		if _, err := f.operator.db.Exec(ctx, "delete_inbox", list); err != nil {
+		if _, err := f.operator.db.Exec(ctx, "delete_inbox", messageList(keys)); err != nil {
 			return err
 		}
 
-		return f.operator.retention.deleteRelated(ctx, list)
+		return f.operator.retention.deleteRelated(ctx, keys)
 	})
 	return page, err
 }
@@ -263,13 +270,16 @@ func (f *forgetter) readAndLockPage(ctx context.Context, consumer, after string)
 		var state string
 		var at storage.Time
 		var leased int
-		if err := scan(&row.id, &state, &at, &leased, &row.storedSeq, &row.originalSeq); err != nil {
+		k := scannedKey{consumer: consumer}
+		err := scan(&k.messageID, &state, &at, &leased, &row.storedSeq, &row.originalSeq, &k.tenant, &k.idempotencyKey, &k.digest)
+		if err != nil {
 			return err
 		}
 
 		read++
+		row.key = k.key()
 		row.recordedAt = at.UTC()
-		page.lastID = max(page.lastID, row.id)
+		page.lastID = max(page.lastID, k.messageID)
 		page.hasLeased = page.hasLeased || leased == 1
 
 		if state == inboxProcessed {

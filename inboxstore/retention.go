@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
@@ -32,7 +34,14 @@ type Retention struct {
 	// Dead applies. Set it to purge the counts while dead messages are kept indefinitely. A count
 	// does not expire before Processed has passed.
 	Failures time.Duration
+
+	//lint:ignore U1000 package backend reaches the field through its promoted methods
+	deadScope
 }
+
+// deadScope holds the consumers to which [Retention.Dead] applies. Only a router sets it, so that it does not delete
+// the dead messages of another service.
+type deadScope = backend.Handle[*purge.Scope]
 
 // failureCountAge returns how long failure counts are kept, or 0 for indefinitely. The age is at least r.Processed,
 // because deleting a count too early would reset the attempts of a message that is still retrying.
@@ -74,8 +83,8 @@ func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, history *activity.Histo
 		history:      history,
 		purgeNumbers: db.FirstAvailable("purge_numbers"),
 		relatedStatements: []string{
+			"delete_retries", // first, because a retry that remains keeps its failure count
 			"delete_related",
-			"delete_retries",
 			statements.FirstAvailable("delete_related_failures"), // a SQLite statement writes only one table
 		},
 		maxListLength: math.MaxInt,
@@ -101,6 +110,9 @@ func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, history *activity.Histo
 //
 // Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
 // retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
+//
+// Purge applies keep to every consumer in the tables. Unlike a router, it does not consider the retentions that
+// other services have registered.
 //
 // Several processes can purge concurrently; each skips the rows that another has locked.
 //
@@ -144,7 +156,9 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 // in a new transaction, and the statement that finds its oldest row.
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	stored := func(name, state string, retention time.Duration) purge.Kind {
-		purgeState := func(ctx context.Context, c *purge.Chunk) (int64, error) { return s.purgeStored(ctx, c, state) }
+		purgeState := func(ctx context.Context, c *purge.Chunk) (int64, error) {
+			return s.purgeStored(ctx, c, "lock_stored", state)
+		}
 		return purge.Kind{
 			Name:            name,
 			Retention:       retention,
@@ -152,6 +166,11 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 			OldestStatement: "oldest_stored",
 			Args:            []any{state},
 		}
+	}
+
+	dead := stored("dead", storedDead, keep.Dead)
+	if scope := backend.Of(keep); scope != nil {
+		dead = s.deadKindOf(scope.Consumers, keep.Dead)
 	}
 
 	purgeFailures := func(ctx context.Context, c *purge.Chunk) (int64, error) {
@@ -162,19 +181,33 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.sql, s.purgeProcessed), OldestStatement: "oldest_inbox"},
 		stored("stored", storedProcessed, keep.Stored),
 		stored("canceled", storedCanceled, keep.Stored),
-		stored("dead", storedDead, keep.Dead),
+		dead,
 		{Name: "failure", Retention: keep.failureCountAge(), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "oldest_failure"},
+	}
+}
+
+// deadKindOf returns the kind that consists of the dead messages of the given consumers.
+func (s *sqlRetention) deadKindOf(consumers []string, retention time.Duration) purge.Kind {
+	list := sqlrun.JSON(append([]string{}, consumers...)) // nil would be encoded as null
+	purgeDead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
+		return s.purgeStored(ctx, c, "lock_stored_of", storedDead, list)
+	}
+
+	return purge.Kind{
+		Name:            "dead",
+		Retention:       retention,
+		Delete:          purge.InNewTx(s.sql, purgeDead),
+		OldestStatement: "oldest_stored_of",
+		Args:            []any{storedDead, list},
 	}
 }
 
 // lag returns how far the oldest deletable row is past its retention. A growing lag shows that purging does not keep up.
 func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	return s.series.Lag(ctx, s.sql, s.kinds(Retention{
-		Processed: keep.Processed,
-		Stored:    keep.Stored,
-		Dead:      keep.Dead,
-		Failures:  keep.Failures,
-	}))
+	retention := Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead, Failures: keep.Failures}
+	backend.Set(&retention, keep.DeadScope)
+
+	return s.series.Lag(ctx, s.sql, s.kinds(retention))
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
@@ -194,7 +227,7 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	}
 
 	for part := range slices.Chunk(keys, s.maxListLength) {
-		if err := s.deleteRelated(ctx, messageList(part)); err != nil {
+		if err := s.deleteRelated(ctx, part); err != nil {
 			return 0, err
 		}
 	}
@@ -204,16 +237,36 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 
 // deleteInboxRows deletes a chunk of inbox rows and returns their keys.
 func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
-	// DeleteAndScan reads each deleted row into key, and then calls collect.
-	var key inbox.Key
-	collect := func(purge.Cursor) { keys = append(keys, key) }
-	_, err = c.DeleteAndScan(ctx, s.sql, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
+	// DeleteAndScan reads each deleted row into row, and then calls collect.
+	var row scannedKey
+	dest := []any{&row.consumer, &row.messageID, &row.tenant, &row.idempotencyKey, &row.digest}
+	collect := func(purge.Cursor) { keys = append(keys, row.key()) }
+
+	_, err = c.DeleteAndScan(ctx, s.sql, "delete_inbox", nil, dest, collect)
 	return keys, err
 }
 
+// scannedKey receives the columns of an inbox row that identify its message.
+type scannedKey struct {
+	consumer, messageID, tenant string
+	idempotencyKey              sql.NullString
+	digest                      sql.NullInt64
+}
+
+func (k scannedKey) key() inbox.Key {
+	return inbox.Key{
+		Consumer:       k.consumer,
+		MessageID:      k.messageID,
+		Tenant:         k.tenant,
+		IdempotencyKey: k.idempotencyKey.String,
+		Digest:         k.digest.Int64,
+	}
+}
+
 // deleteRelated deletes the failure counts, dead rows, stripped rows and retries of messages whose inbox rows the
-// caller has deleted. list is a [messageList].
-func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
+// caller has deleted. A different message with the same ID has not been processed, so its rows stay.
+func (s *sqlRetention) deleteRelated(ctx context.Context, deleted []inbox.Key) error {
+	list := inboxRowList(deleted)
 	for _, statement := range s.relatedStatements {
 		if _, err := s.sql.Exec(ctx, statement, list); err != nil {
 			return err
@@ -222,11 +275,36 @@ func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
 	return nil
 }
 
-// purgeStored deletes or strips a chunk of expired rows of inbox_stored in the given state, and returns their number.
+// inboxRowList returns the argument of the statements of deleteRelated. An omitted value is read as NULL.
+func inboxRowList(keys []inbox.Key) string {
+	type wireInboxRow struct {
+		Consumer       string `json:"consumer"`
+		ID             string `json:"id"`
+		Tenant         string `json:"tenant_id"`
+		IdempotencyKey string `json:"idempotency_key,omitempty"`
+		Digest         int64  `json:"digest,omitempty"`
+	}
+
+	rows := make([]wireInboxRow, len(keys))
+	for i, key := range keys {
+		rows[i] = wireInboxRow{
+			Consumer:       key.Consumer,
+			ID:             key.MessageID,
+			Tenant:         key.Tenant,
+			IdempotencyKey: key.IdempotencyKey,
+			Digest:         key.Digest,
+		}
+	}
+
+	return sqlrun.JSON(rows)
+}
+
+// purgeStored deletes or strips a chunk of expired rows of inbox_stored, and returns their number. statement selects
+// and locks the rows, and args are its arguments after the cursor.
 //
 // A message is reported as canceled or erased for as long as its inbox row exists, and only the stored row has that
 // fact. Such a row is therefore stripped of its content instead of deleted. It is deleted together with the inbox row.
-func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
+func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statement string, args ...any) (int64, error) {
 	var toStrip, toDelete []int64
 	var mustRemain int64 // positive if the row that was just read must be stripped
 	collect := func(row purge.Cursor) {
@@ -237,8 +315,8 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, state st
 		}
 	}
 
-	// DeleteAndScan only runs the statement and advances the cursor. lock_stored deletes nothing.
-	n, err := c.DeleteAndScan(ctx, s.sql, "lock_stored", []any{c.From.Seq, state}, []any{&mustRemain}, collect)
+	// DeleteAndScan only runs the statement and advances the cursor. The statement deletes nothing.
+	n, err := c.DeleteAndScan(ctx, s.sql, statement, append([]any{c.From.Seq}, args...), []any{&mustRemain}, collect)
 	if err != nil {
 		return 0, err
 	}

@@ -83,7 +83,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	}
 
 	for _, key := range purged {
-		if !keys[key] {
+		if !keys[inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}] {
 			continue
 		}
 

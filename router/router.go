@@ -34,6 +34,7 @@ type Router struct {
 	schedules  []*recurring.Schedule
 	metrics    *telemetry.Inbox
 	store      storeFeatures
+	registry   *consumerRegistry
 
 	// explicitPoll is Config.Accepted.Poll without its default, which an inbox subscriber does not inherit. The inbox is
 	// that subscriber's only source, so its own default is shorter.
@@ -89,6 +90,8 @@ type Router struct {
 	subscribers     []message.Subscriber // closed at shutdown
 
 	closePublishers []func() error // called at shutdown
+
+	startupHandlerNames []string // of all handlers that were added before Run, also to the embedded router
 
 	// Each channel is closed when a subscriber has finished its rescue, which moves the messages that are near the
 	// broker's delivery limit into the inbox. The handlers wait for that; see awaitSubscriptionsAndRescues.
@@ -148,6 +151,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		handlers:           map[*handler]bool{},
 	}
 
+	r.registry = newConsumerRegistry(cfg.UnitOfWork, r.store)
 	r.schedules = cfg.newSchedules(logger)
 	r.forwarders, err = cfg.newForwarders()
 	if err != nil {

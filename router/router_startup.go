@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -33,8 +34,8 @@ const startupQueryTimeout = 30 * time.Second
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
 //
-// It also logs warnings about the database, and stores the inbox's backlog in
-// r.formerBacklog for finishStartup.
+// It also logs warnings about the database, and reads the inbox's backlog and the registered consumers for
+// finishStartup.
 func (r *Router) checkSetup(parent context.Context) error {
 	ctx, cancel := r.startupQueryContext(parent)
 	defer cancel()
@@ -60,6 +61,9 @@ func (r *Router) checkSetup(parent context.Context) error {
 
 	if err := r.loadFormerBacklog(ctx); err != nil {
 		errs = append(errs, engine.Wrap(unsupported, err)) // an unsupported engine may be the cause
+	}
+	if err := r.loadRegistry(ctx); err != nil {
+		errs = append(errs, engine.Wrap(unsupported, err))
 	}
 	if err := pipeline.JoinDistinct(errs...); err != nil {
 		return err
@@ -152,6 +156,9 @@ func (r *Router) finishStartup() {
 		if r.hasFailed() {
 			r.logPredictedRejections()
 		}
+
+		// This is the last check, because it writes the registrations if no warning is rejected.
+		r.registerConsumers(ctx)
 
 		if err := unsafeSetup(r.warningPolicy.EndStartup()); err != nil {
 			r.failStartup(ctx, err)
@@ -298,7 +305,13 @@ func (r *Router) provokeMySQLError(ctx context.Context) error {
 // countHandlers is a Watermill plugin that stores the number of handlers that subscribe at startup. guard.Subscribe
 // calls finishStartup when that many have subscribed. Without any handler, the plugin must do so itself.
 func (r *Router) countHandlers(embedded *message.Router) error {
-	r.startupHandlers = int64(len(embedded.Handlers()))
+	names := slices.Collect(maps.Keys(embedded.Handlers()))
+
+	r.mu.Lock()
+	r.startupHandlerNames = names
+	r.mu.Unlock()
+
+	r.startupHandlers = int64(len(names))
 	if r.startupHandlers == 0 {
 		r.finishStartup()
 	}

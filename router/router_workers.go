@@ -11,7 +11,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
@@ -54,6 +53,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
 	w.start(ctx, "forwarder", forwarders...)
 	w.start(ctx, "retention", purges...)
+	w.start(ctx, "registration", r.afterStartup(r.renewRegistrations))
 	w.start(ctx, "backlog", r.afterStartup(r.watchBacklog))
 	w.start(ctx, "pool", r.watchPool)
 
@@ -188,19 +188,15 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		},
 	}
 
-	if store := r.cfg.Inbox; store != nil {
-		policy := inboxstore.Retention{Processed: ages.Processed, Stored: ages.Stored, Dead: ages.Dead, Failures: ages.Failures}
-
+	if r.cfg.Inbox != nil {
 		loop := shared
 		loop.Gauge = telemetry.InboxPurgeLag
 		loop.Purged = purged.Inbox
-		loop.Lag = r.store.protocol.SQL().PurgeLag.WithRetention(ages)
+		loop.Lag = r.inboxPurgeLag
+		loop.Purge = r.newInboxPurge()
 
 		// Handlers can subscribe after the loop has started, so the loop gets the function instead of its result.
 		loop.Enabled = r.purgesInbox
-		loop.Purge = func(ctx context.Context) (int64, error) {
-			return store.Purge(ctx, policy, retention.Chunk)
-		}
 		loops = append(loops, loop.Run)
 	}
 
@@ -258,8 +254,6 @@ func (r *Router) newReporter() activity.Reporter {
 			}
 			return consumers
 		},
-		OnPossibleRename: r.warnOfPossibleRename,
-		FormerNames:      r.formerConsumerNames,
 	}
 }
 
@@ -271,7 +265,7 @@ func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
 	var inboxLag, outboxLag time.Duration
 	var inboxErr, outboxErr error
 	if r.cfg.Inbox != nil && r.purgesInbox() {
-		inboxLag, inboxErr = r.store.protocol.SQL().PurgeLag.WithRetention(ages)(ctx)
+		inboxLag, inboxErr = r.inboxPurgeLag(ctx)
 	}
 	if r.cfg.Outbox != nil {
 		outboxLag, outboxErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.WithRetention(ages)(ctx)

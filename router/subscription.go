@@ -269,6 +269,7 @@ func (s *subscription) setUpAtFirstMessage(msg *message.Message) bool {
 		return false
 	}
 
+	s.router.addToRegistry(s.handler)
 	return true
 }
 

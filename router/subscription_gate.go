@@ -150,6 +150,7 @@ func (s *subscription) awaitChecks() {
 	// The handler is about to start. If a warning is rejected, finishStartup fails the startup first. If StartupEnded is
 	// true, another goroutine has begun finishStartup, and this call waits for its result.
 	r.logPredictedRejections()
+	r.rejectConsumersEarly()
 	if r.warningPolicy.WillFailStartup() || r.warningPolicy.StartupEnded() {
 		r.finishStartup()
 	}

@@ -12,8 +12,9 @@ SELECT COUNT(*) INTO @inbox_count FROM (SELECT message_id {next_rows} FOR UPDATE
 SELECT m.message_id, m.state, m.recorded_at,
        CASE WHEN COALESCE(m.lease_until, (SELECT MAX(o.lease_until) {stored_in $1})) > {now} THEN 1 ELSE 0 END,
        COALESCE((SELECT MAX(IF(o.state IN ('processed', 'canceled'), o.seq, 0)) {stored_in $1}), 0),
-       COALESCE((SELECT MAX(o.seq + 0) {stored_in $4}), 0)
-FROM (SELECT message_id, state, recorded_at, lease_until {next_rows}) AS m;
+       COALESCE((SELECT MAX(o.seq + 0) {stored_in $4}), 0),
+       m.tenant_id, m.idempotency_key, m.digest
+FROM (SELECT message_id, state, recorded_at, lease_until, tenant_id, idempotency_key, digest {next_rows}) AS m;
 
 -- The rows o of the message m in the queue {1}.
 -- part: stored_in

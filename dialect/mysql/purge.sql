@@ -28,7 +28,9 @@ FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)
 (h.idempotency_key IS NULL OR (
     SELECT 1 FROM inbox_stored AS u FORCE INDEX (inbox_stored_failed_key)
     WHERE u.idempotency_key = h.idempotency_key AND (u.state = 'dead' OR {is_retry_queue u.consumer})
-      AND {last_segment {owner u.consumer}} = {last_segment h.consumer} AND {taken {owner u.consumer}, u.message_id} IS NULL LIMIT 1) IS NULL)
+      AND {last_segment {owner u.consumer}} = {last_segment h.consumer}
+      AND (SELECT 1 FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner u.consumer}, u.message_id) AND {same_message u}) IS NULL
+    LIMIT 1) IS NULL)
 
 -- Expands @inbox_gone, and joins its attempts in the box $4 as a.
 -- part: attempts
@@ -43,6 +45,20 @@ ON a.box = $4 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 -- part: other_id
 ({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
+-- Expands $1, a JSON array of deleted inbox rows, into the table m.
+-- part: gone
+JSON_TABLE($1, '$[*]' COLUMNS (consumer VARBINARY(255) PATH '$.consumer', id VARBINARY(255) PATH '$.id',
+    tenant_id VARBINARY(255) PATH '$.tenant_id', idempotency_key VARBINARY(255) PATH '$.idempotency_key', digest BIGINT PATH '$.digest')) AS m
+
+-- Whether the consumer of the stored row o is in the JSON array {1}.
+-- part: is_listed
+(SELECT COUNT(*) FROM JSON_TABLE({1}, '$[*]' COLUMNS (name VARBINARY(255) PATH '$')) AS c WHERE c.name = {owner o.consumer}) > 0
+
+-- Returns the stored rows that lock_finished has collected.
+-- part: select_stored
+SELECT o.finished_at, o.seq, IF(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
+FROM {seqs @inbox_gone} {row inbox_stored} {lock o}
+
 -- name: clock
 SELECT {now};
 
@@ -50,20 +66,23 @@ SELECT {now};
 {whole} SELECT {as_messages} INTO @inbox_gone
 FROM (SELECT consumer, message_id {expired_inbox} AND {not_stored_formerly} AND {key_unneeded}
       ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
-SELECT m.recorded_at, 0, m.consumer, m.message_id FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m} {lock m};
+SELECT m.recorded_at, 0, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.digest
+FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m} {lock m};
 DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
 {with_key};
 
 -- name: delete_related
-DELETE f FROM {messages $1}
-STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.id;
-DELETE o FROM {messages $1}
-STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.id
-WHERE o.state = 'dead' OR o.stripped;
+DELETE f FROM {gone}
+STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = m.consumer AND f.message_id = m.id
+WHERE (SELECT COUNT(*) FROM inbox_stored AS r FORCE INDEX (inbox_stored_id) WHERE r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id) = 0;
+DELETE o FROM {gone}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.id
+WHERE o.stripped OR (o.state = 'dead' AND {same_message o});
 
 -- name: delete_retries
-DELETE o FROM {messages $1}
-STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue g.consumer} AND o.message_id = g.id;
+DELETE o FROM {gone}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue m.consumer} AND o.message_id = m.id
+WHERE {same_message o};
 
 -- No index has only the copies, so it reads the dead rows and the retry queues.
 -- name: copies
@@ -74,8 +93,11 @@ STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.
 
 -- name: lock_stored
 {lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = FALSE AND};
-SELECT o.finished_at, o.seq, IF(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
-FROM {seqs @inbox_gone} {row inbox_stored} {lock o};
+{select_stored};
+
+-- name: lock_stored_of
+{lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = FALSE AND {is_listed $6} AND};
+{select_stored};
 
 -- name: strip
 UPDATE {seqs $1} {row inbox_stored}
@@ -140,6 +162,12 @@ WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 -- name: oldest_stored
 SELECT finished_at FROM inbox_stored FORCE INDEX (inbox_stored_finished)
 WHERE state = $3 AND stripped = FALSE AND finished_at >= {cursor $2} AND finished_at < $1 ORDER BY finished_at LIMIT 1;
+
+-- name: oldest_stored_of
+SELECT o.finished_at FROM (
+    SELECT finished_at, consumer FROM inbox_stored FORCE INDEX (inbox_stored_finished)
+    WHERE state = $3 AND stripped = FALSE AND finished_at >= {cursor $2} AND finished_at < $1 ORDER BY finished_at LIMIT 1000) AS o
+WHERE {is_listed $4} ORDER BY o.finished_at LIMIT 1;
 
 -- name: oldest_failure
 SELECT last_failed_at FROM inbox_failures FORCE INDEX (inbox_failures_age)

@@ -14,6 +14,7 @@ WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted AND relati
 --   - 1 if the inbox row or the stored row has a lease that has not expired, and otherwise 0
 --   - the sequence number of the message's processed or canceled stored row, or 0
 --   - the sequence number of its row in the queue $4, or 0
+--   - the tenant, idempotency key and digest
 --
 -- Arguments: $1 consumer, $2 message ID after which the page starts, $3 page size, $4 queue of the
 -- originals of edits.
@@ -21,8 +22,9 @@ WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted AND relati
 SELECT m.message_id, m.state::text, (extract(epoch FROM m.recorded_at) * 1000000)::bigint,
        CASE WHEN greatest(m.lease_until, o.lease_until) > statement_timestamp() THEN 1 ELSE 0 END,
        CASE WHEN o.state IN ('processed', 'canceled') THEN o.seq ELSE 0 END,
-       coalesce((SELECT seq FROM inbox_stored WHERE consumer = $4::text AND message_id = m.message_id), 0)
-FROM (SELECT message_id, state, recorded_at, lease_until FROM inbox_messages
+       coalesce((SELECT seq FROM inbox_stored WHERE consumer = $4::text AND message_id = m.message_id), 0),
+       m.tenant_id, m.idempotency_key, m.digest
+FROM (SELECT message_id, state, recorded_at, lease_until, tenant_id, idempotency_key, digest FROM inbox_messages
       WHERE consumer = $1::text AND message_id > $2::text ORDER BY message_id LIMIT $3::int) AS m
 LEFT JOIN LATERAL (SELECT seq, state, lease_until FROM inbox_stored WHERE consumer = $1::text AND message_id = m.message_id OFFSET 0) AS o ON true;
 

@@ -41,18 +41,21 @@ WHERE m.ctid = o.place AND m.tableoid = o.part
     SELECT 1 FROM inbox_stored AS u
     WHERE {failed u} AND {other_id u} = ANY (ARRAY[false, true]) AND u.idempotency_key = h.idempotency_key
       AND ({unhandled} AND {last_segment {owner u.consumer}} = {last_segment h.consumer}
-           AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id OFFSET 0)) IS TRUE
+           AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id
+                           AND {same_message u} OFFSET 0)) IS TRUE
     ORDER BY {other_id u} LIMIT 1) IS NULL)
 
--- Joins the rows o of the queue {1} to the messages g in $1. The conditions avoid =, so that the only
+-- Joins the rows o of the queue {1} to the deleted inbox rows m in $1. The conditions avoid =, so that the only
 -- possible join is one index lookup per message.
 -- part: of_gone
-USING json_to_recordset($1::text::json) AS g(consumer text, id text) WHERE o.consumer = ANY (ARRAY[{1}]) AND o.message_id BETWEEN g.id AND g.id
+USING json_to_recordset($1::text::json) AS m(consumer text, id text, tenant_id text, idempotency_key text, digest bigint)
+WHERE o.consumer = ANY (ARRAY[{1}]) AND o.message_id BETWEEN m.id AND m.id
 
 -- name: clock
 SELECT {micros now()};
 
--- Deletes a chunk of processed inbox rows. Additional columns: consumer, message ID.
+-- Deletes a chunk of processed inbox rows. Additional columns: consumer, message ID, tenant, idempotency
+-- key, digest.
 --
 -- A row is retained if a dead message or a message in a retry queue still needs it to be recognized
 -- as a duplicate. There are two cases:
@@ -68,19 +71,22 @@ WITH old AS MATERIALIZED (
     ORDER BY recorded_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
 )
 {delete_old inbox_messages}
-RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id;
+RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.digest;
 
 -- Deletes the failure records, dead rows and stripped rows of messages whose inbox rows were just
--- deleted. Without the inbox row, a replay would handle such a message again.
+-- deleted. Without the inbox row, a replay would handle such a message again. A different message with
+-- the same ID stays. It runs after delete_retries, so a failure record stays with its remaining retry.
 --
--- Arguments: $1 JSON array of {consumer, id}.
+-- Arguments: $1 JSON array of {consumer, id, tenant_id, idempotency_key, digest}.
 -- name: delete_related
-WITH failed AS (DELETE FROM inbox_failures AS o {of_gone g.consumer})
-DELETE FROM inbox_stored AS o {of_gone g.consumer} AND (o.state = 'dead' OR o.stripped) IS TRUE;
+WITH failed AS (
+    DELETE FROM inbox_failures AS o {of_gone m.consumer}
+      AND (SELECT count(*) FROM inbox_stored AS r WHERE r.consumer = {retry_queue o.consumer} AND r.message_id = o.message_id) = 0)
+DELETE FROM inbox_stored AS o {of_gone m.consumer} AND (o.stripped OR (o.state = 'dead' AND {same_message o})) IS TRUE;
 
 -- Like delete_related, for the rows in retry queues.
 -- name: delete_retries
-DELETE FROM inbox_stored AS o {of_gone {retry_queue g.consumer}};
+DELETE FROM inbox_stored AS o {of_gone {retry_queue m.consumer}} AND {same_message o};
 
 -- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
 -- hold a message with another ID.
@@ -93,10 +99,21 @@ WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE OR
 --
 -- Arguments: $4 sequence number of the cursor, $5 state.
 -- name: lock_stored
+{lock_stored_where true};
+
+-- Like lock_stored, for the consumers in $6, a JSON array.
+-- name: lock_stored_of
+{lock_stored_where {is_listed $6}};
+
+-- part: lock_stored_where
 SELECT {micros o.finished_at}, o.seq, CASE WHEN o.state = 'canceled' OR o.erased_at IS NOT NULL THEN {inbox_rows} ELSE 0 END
 FROM inbox_stored AS o
-WHERE o.state = $5::text AND o.stripped = false AND (o.finished_at, o.seq) >= ({cursor $3}, $4::bigint) AND o.finished_at < {time $1}
-ORDER BY o.finished_at, o.seq LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED;
+WHERE o.state = $5::text AND o.stripped = false AND (o.finished_at, o.seq) >= ({cursor $3}, $4::bigint) AND o.finished_at < {time $1} AND {1}
+ORDER BY o.finished_at, o.seq LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED
+
+-- Whether the consumer of the stored row o is in the JSON array {1}.
+-- part: is_listed
+({owner o.consumer} = ANY (ARRAY(SELECT json_array_elements_text({1}::text::json)))) IS TRUE
 
 -- The number of inbox rows of the stored row o.
 -- part: inbox_rows
@@ -181,6 +198,13 @@ WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 SELECT {micros finished_at} FROM inbox_stored
 WHERE state = $3::text AND stripped = false AND finished_at >= {cursor $2} AND finished_at < {time $1}
 ORDER BY finished_at LIMIT 1;
+
+-- Like oldest_stored, for the consumers in $4, a JSON array. It examines 1,000 expired rows.
+-- name: oldest_stored_of
+SELECT {micros o.finished_at} FROM (
+    SELECT finished_at, consumer FROM inbox_stored
+    WHERE state = $3::text AND stripped = false AND finished_at >= {cursor $2} AND finished_at < {time $1} ORDER BY finished_at LIMIT 1000) AS o
+WHERE {is_listed $4} ORDER BY o.finished_at LIMIT 1;
 
 -- name: oldest_failure
 SELECT {micros last_failed_at} FROM inbox_failures WHERE last_failed_at >= {cursor $2} AND last_failed_at < {time $1}

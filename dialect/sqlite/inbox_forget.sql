@@ -5,7 +5,8 @@
 SELECT m.message_id, m.state, CAST(m.recorded_at AS INTEGER),
        CASE WHEN coalesce(m.lease_until, (SELECT o.lease_until {stored_in ?1})) > {now} THEN 1 ELSE 0 END,
        coalesce((SELECT iif(o.state IN ('processed', 'canceled'), o.seq, 0) {stored_in ?1}), 0),
-       coalesce((SELECT o.seq {stored_in ?4}), 0)
+       coalesce((SELECT o.seq {stored_in ?4}), 0),
+       m.tenant_id, m.idempotency_key, m.digest
 FROM inbox_messages AS m {sorted}
 WHERE m.consumer = ?1 AND {selective m.message_id > ?2} ORDER BY m.message_id LIMIT ?3;
 

@@ -14,7 +14,7 @@ iif({1} > 0, {1}, -9223372036854775807)
     SELECT 1 FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
     WHERE {failed u} AND {other_id u} IN (0, 1) AND u.idempotency_key = h.idempotency_key
       AND {unhandled} AND {last_segment {owner u.consumer}} = {last_segment h.consumer}
-      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id)))
+      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id AND {same_message u})))
 
 -- Whether a row is in the query old. {1} is its time. Without the range, statistics of an almost
 -- empty table would make a scan seem cheapest.
@@ -30,9 +30,22 @@ ORDER BY o.finished_at, o.seq LIMIT ?2
 -- part: inbox_rows
 (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
--- Whether the row o is in the queue {1} and has a message g of ?1.
+-- The deleted inbox rows m in ?1.
+-- part: gone
+(SELECT value ->> 'consumer' AS consumer, value ->> 'id' AS id, value ->> 'tenant_id' AS tenant_id,
+        value ->> 'idempotency_key' AS idempotency_key, value ->> 'digest' AS digest FROM json_each(?1)) AS m
+
+-- Whether the row o is a row s that has the ID of a deleted inbox row m, and meets the condition {1}.
 -- part: of_gone
-{seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = {1} AND s.message_id = g.value ->> 'id') FROM json_each(?1) AS g)
+{seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.message_id = m.id AND {1}) FROM {gone})
+
+-- Whether the consumer of the stored row o is in the JSON array {1}.
+-- part: is_listed
+{owner o.consumer} IN (SELECT value FROM json_each({1}))
+
+-- part: select_stored
+SELECT CAST(o.finished_at AS INTEGER), o.seq, iif(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
+FROM inbox_stored AS o INDEXED BY inbox_stored_finished WHERE o.stripped = 0
 
 -- name: clock
 SELECT {now};
@@ -44,27 +57,29 @@ WITH old AS MATERIALIZED (
     ORDER BY recorded_at LIMIT ?2
 )
 DELETE FROM inbox_messages WHERE {in_old recorded_at}
-RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id;
+RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id, tenant_id, idempotency_key, digest;
 
 -- name: delete_related
-DELETE FROM inbox_stored AS o WHERE {of_gone g.value ->> 'consumer'} AND (state = 'dead' OR stripped);
+DELETE FROM inbox_stored AS o WHERE {of_gone s.consumer = m.consumer AND (s.stripped OR (s.state = 'dead' AND {same_message s})) IS TRUE};
 
 -- Deletes the failure records for delete_related, because a SQLite statement writes only one table.
 -- name: delete_related_failures
 DELETE FROM inbox_failures
-WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = g.value ->> 'consumer' AND f.message_id = g.value ->> 'id')
-                FROM json_each(?1) AS g);
+WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = m.consumer AND f.message_id = m.id) FROM {gone}
+                WHERE (SELECT count(*) FROM inbox_stored AS r WHERE r.consumer = {retry_queue m.consumer} AND r.message_id = m.id) = 0);
 
 -- name: delete_retries
-DELETE FROM inbox_stored AS o WHERE {of_gone {retry_queue (g.value ->> 'consumer')}};
+DELETE FROM inbox_stored AS o WHERE {of_gone s.consumer = {retry_queue m.consumer} AND {same_message s}};
 
 -- name: copies
 SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
 WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
 
 -- name: lock_stored
-SELECT CAST(o.finished_at AS INTEGER), o.seq, iif(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
-FROM inbox_stored AS o INDEXED BY inbox_stored_finished WHERE o.stripped = 0 AND {finished_chunk};
+{select_stored} AND {finished_chunk};
+
+-- name: lock_stored_of
+{select_stored} AND {is_listed ?6} AND {finished_chunk};
 
 -- name: strip
 UPDATE inbox_stored AS o
@@ -120,6 +135,12 @@ WHERE h.state = 'p' AND {key_unneeded} AND {not_stored_formerly} ORDER BY h.reco
 -- name: oldest_stored
 SELECT CAST(finished_at AS INTEGER) FROM inbox_stored INDEXED BY inbox_stored_finished
 WHERE state = ?3 AND stripped = 0 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
+
+-- name: oldest_stored_of
+SELECT CAST(o.finished_at AS INTEGER) FROM (
+    SELECT finished_at, consumer FROM inbox_stored INDEXED BY inbox_stored_finished
+    WHERE state = ?3 AND stripped = 0 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1000) AS o
+WHERE {is_listed ?4} ORDER BY o.finished_at LIMIT 1;
 
 -- name: oldest_failure
 SELECT CAST(last_failed_at AS INTEGER) FROM inbox_failures WHERE last_failed_at >= {cursor ?2} AND last_failed_at < ?1

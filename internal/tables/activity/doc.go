@@ -6,5 +6,5 @@ package activity
 //   - The errors of failed attempts: history.go
 //   - Outage errors: publish_errors.go reads them from the outbox's rows.
 //   - Heartbeats: heartbeat.go has the loop, and routers.go runs the SQL. timeouts.go finds the consumers that
-//     time out, and forwarder.go starts the loop without a router. renames.go compares two deployments.
+//     time out, and forwarder.go starts the loop without a router.
 //   - Deliveries that exceed HandleTimeout: overruns.go

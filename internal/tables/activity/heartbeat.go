@@ -49,11 +49,6 @@ type Reporter struct {
 	PurgeLag func(context.Context) (time.Duration, error)
 	// Forwards is true if the router runs an outbox forwarder.
 	Forwards bool
-	// OnPossibleRename is called at most once, if the router has both lost and gained a consumer. It may be nil.
-	OnPossibleRename func(PossibleRename)
-	// FormerNames maps running consumers to the former names whose inbox rows they still read. OnPossibleRename
-	// requires it.
-	FormerNames func() map[string]string
 
 	standalone bool // the heartbeats are those of a forwarder without a router
 }
@@ -117,20 +112,12 @@ func (w *heartbeatWriter) run(ctx context.Context) {
 		return
 	}
 
-	renames := renameWatch{reporter: w.reporter, table: w.table, startedAt: time.Now()}
-
 	delay := firstHeartbeatDelay
 	for n := 0; timeutil.Sleep(ctx, delay); n++ {
 		w.describeWork()
 
-		if n == 0 {
-			renames.begin(ctx, w.heartbeat)
-		}
-
 		prune := n%pruneEvery == 0
 		delay = w.write(ctx, prune)
-
-		renames.check(ctx)
 	}
 }
 

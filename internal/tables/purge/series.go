@@ -3,6 +3,7 @@ package purge
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -163,7 +164,19 @@ func (s *Series) progressOf(kind string) kindProgress {
 }
 
 // Retention holds the retention periods of both stores.
-type Retention struct{ Processed, Stored, Forwarded, Dead, Failures time.Duration }
+type Retention struct {
+	Processed, Stored, Forwarded, Dead, Failures time.Duration
+
+	DeadScope *Scope // the consumers to which Dead applies in the inbox
+}
+
+// A Scope limits a retention to some consumers. A nil Scope includes all of them.
+type Scope struct{ Consumers []string }
+
+// Includes reports whether the retention applies to consumer.
+func (s *Scope) Includes(consumer string) bool {
+	return s == nil || slices.Contains(s.Consumers, consumer)
+}
 
 // A LagFunc measures a store's purge lag under the given retention periods; see [Series.Lag].
 type LagFunc func(context.Context, Retention) (time.Duration, error)

@@ -1,0 +1,55 @@
+-- Statements for the consumers that routers have registered, for PostgreSQL. The table has about one row
+-- per handler. A retention is in microseconds, and -1 means indefinitely.
+
+-- part: registrations
+SELECT consumer, topic, program, router_name, at_start, retention FROM inbox_schema_consumers WHERE consumer <> ''
+
+-- part: is_expired
+(retention >= 0 AND seen_at < statement_timestamp() - retention * interval '1 microsecond')
+
+-- Inserts the registrations in $1, a JSON array of objects with the table's columns.
+-- part: insert_listed
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
+SELECT g.consumer, g.topic, g.program, g.router_name, g.at_start, g.retention, statement_timestamp()
+FROM json_to_recordset($1::text::json) AS g(consumer text, topic text, program text, router_name text, at_start boolean, retention bigint)
+
+-- name: read
+{registrations} ORDER BY consumer, topic, program;
+
+-- Like read, for the unexpired registration with the longest retention.
+-- name: longest
+{registrations} AND NOT {is_expired} ORDER BY retention < 0 DESC, retention DESC, consumer, program LIMIT 1;
+
+-- Waits for the other transactions that write to the table. A missing row cannot be locked, so it inserts
+-- a placeholder with an empty consumer. The transaction must delete that with forget.
+-- name: lock
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
+VALUES ('', '', '', '', false, -1, statement_timestamp()) ON CONFLICT DO NOTHING;
+
+-- Arguments: $1 program, $2 router name.
+-- name: clear_at_start
+UPDATE inbox_schema_consumers SET at_start = false WHERE program = $1::text AND router_name = $2::text AND at_start;
+
+-- name: write
+{insert_listed}
+ON CONFLICT (consumer, topic, program) DO UPDATE
+SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, seen_at = excluded.seen_at;
+
+-- Like write, but an existing row keeps the facts of the latest startup.
+-- name: renew
+{insert_listed}
+ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, seen_at = excluded.seen_at;
+
+-- name: delete_expired
+DELETE FROM inbox_schema_consumers WHERE {is_expired};
+
+-- Arguments: $1 consumer.
+-- name: forget
+DELETE FROM inbox_schema_consumers WHERE consumer = $1::text;
+
+-- Returns the consumers that have the inbox row of a message.
+--
+-- Arguments: $1 message ID of the rename marker.
+-- name: with_inbox_rows
+SELECT k.consumer FROM {consumers_of inbox_messages} AS k
+WHERE (SELECT m.message_id FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> $1::text ORDER BY m.message_id LIMIT 1) IS NOT NULL;

@@ -1,0 +1,52 @@
+-- Statements for the consumers that routers have registered, for SQLite. The PostgreSQL file documents
+-- their arguments and results.
+
+-- part: registrations
+SELECT consumer, topic, program, router_name, at_start, retention FROM inbox_schema_consumers WHERE consumer <> ''
+
+-- part: is_expired
+(retention >= 0 AND seen_at < {now} - retention)
+
+-- Without the WHERE clause, SQLite would take a following ON CONFLICT for a join's condition.
+-- part: insert_listed
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
+SELECT g.value ->> 'consumer', g.value ->> 'topic', g.value ->> 'program', g.value ->> 'router_name', g.value ->> 'at_start',
+       g.value ->> 'retention', {now}
+FROM json_each(?1) AS g WHERE true
+
+-- name: read
+{registrations} ORDER BY consumer, topic, program;
+
+-- name: longest
+{registrations} AND NOT {is_expired} ORDER BY retention < 0 DESC, retention DESC, consumer, program LIMIT 1;
+
+-- name: lock
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
+VALUES ('', '', '', '', 0, -1, {now}) ON CONFLICT DO NOTHING;
+
+-- name: clear_at_start
+UPDATE inbox_schema_consumers SET at_start = 0 WHERE program = ?1 AND router_name = ?2 AND at_start;
+
+-- name: write
+{insert_listed}
+ON CONFLICT (consumer, topic, program) DO UPDATE
+SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, seen_at = excluded.seen_at;
+
+-- name: renew
+{insert_listed}
+ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, seen_at = excluded.seen_at;
+
+-- name: delete_expired
+DELETE FROM inbox_schema_consumers WHERE {is_expired};
+
+-- name: forget
+DELETE FROM inbox_schema_consumers WHERE consumer = ?1;
+
+-- name: with_inbox_rows
+WITH RECURSIVE known(consumer) AS (
+    SELECT min(consumer) FROM inbox_messages
+    UNION ALL
+    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM known AS k WHERE k.consumer IS NOT NULL
+)
+SELECT k.consumer FROM known AS k
+WHERE (SELECT min(m.message_id) FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> ?1) IS NOT NULL;
