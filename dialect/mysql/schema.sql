@@ -47,7 +47,7 @@ table_schema = IF(LOCATE('.', 'inbox_schema') > 0, REPLACE(SUBSTRING_INDEX('inbo
     {bare_name inbox_stored_throttles}, {bare_name inbox_stored_rates}, {bare_name outbox_messages}, {bare_name outbox_messages_schedules},
     {bare_name outbox_messages_recurring}, {bare_name inbox_schema}, {bare_name inbox_schema_pauses}, {bare_name inbox_schema_activity},
     {bare_name inbox_schema_attempts}, {bare_name inbox_schema_routers}, {bare_name inbox_stored_numbers}, {bare_name outbox_messages_numbers},
-    {bare_name outbox_messages_ids})
+    {bare_name outbox_messages_ids}, {bare_name inbox_schema_consumers})
 
 -- The name {1} as a string. Dialect.Rewrite may have added quotes and a schema to it.
 -- part: bare_name

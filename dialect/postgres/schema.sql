@@ -25,7 +25,7 @@ WITH RECURSIVE own AS MATERIALIZED (
                  ('inbox_failures', NULL), ('inbox_stored_overruns', NULL), ('inbox_stored_throttles', NULL), ('inbox_stored_rates', NULL),
                  ('outbox_messages_schedules', NULL), ('outbox_messages_recurring', NULL), ('inbox_schema', NULL),
                  ('inbox_schema_pauses', NULL), ('inbox_schema_activity', NULL), ('inbox_schema_attempts', NULL),
-                 ('inbox_schema_routers', NULL)) AS w(tab, indexes)
+                 ('inbox_schema_routers', NULL), ('inbox_schema_consumers', NULL)) AS w(tab, indexes)
     CROSS JOIN parse_ident(w.tab) AS ident
     JOIN pg_catalog.pg_class AS c ON c.relname = ident[cardinality(ident)]::name
     JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
