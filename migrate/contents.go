@@ -65,6 +65,11 @@ func readMigrations(d dialect.Dialect) (migrations []migrationContents, err erro
 			m.addStatements(string(text), d.Names())
 		}
 
+		// Its table shows that its other statements have run. They share a transaction, or on MySQL precede the table.
+		if file == digestsFile {
+			m.hasOtherStatements = false
+		}
+
 		migrations = append(migrations, m)
 	}
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
 )
@@ -125,35 +124,9 @@ func (c *conversion) run(ctx context.Context) (err error) {
 		defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
 	}
 
-	return c.runWithRetries(ctx, conn)
-}
-
-// runWithRetries repeats an attempt that has failed to get a lock. The delay lets the statements run that have queued
-// behind the attempt. SQLite's callers retry every error; see [retryOnSQLite].
-func (c *conversion) runWithRetries(ctx context.Context, conn *sql.Conn) error {
-	const (
-		maxAttempts = 3
-		retryDelay  = time.Second
-	)
-
-	for attempt := 1; ; attempt++ {
-		err := c.attempt(ctx, conn)
-
-		class := c.d.Classify(err)
-		if class != dialect.LockTimeout && class != dialect.Retryable {
-			return err
-		}
-
-		blockers := describeBlockers(ctx, conn, c.d)
-		if attempt == maxAttempts || c.d.Name == dialect.SQLite.Name {
-			return fmt.Errorf("%w; %s; end the transaction, and migrate again", err, blockers)
-		}
-
-		c.progress("Retrying, because " + blockers)
-		if !timeutil.Sleep(ctx, retryDelay) {
-			return ctx.Err()
-		}
-	}
+	attempt := func() error { return c.attempt(ctx, conn) }
+	blockers := func() string { return describeBlockers(ctx, conn, c.d) }
+	return retryIfLocked(ctx, c.d, c.progress, attempt, blockers)
 }
 
 // attempt runs the migration's section if the tables need it, and updates the history.

@@ -23,6 +23,8 @@
 //  11. Raises the schema version to 2. It moves the seven side tables into columns, adds the state
 //     canceled, and renames receipt to lease_token in inbox_stored and outbox_messages. On PostgreSQL, it
 //     adds the functions inbox_stored_valid and outbox_messages_valid, which the tables' constraints call.
+//  12. Adds inbox_schema_consumers, in which routers register their consumers, and the columns digest and
+//     must_run. It briefly locks the inbox's tables, and rewrites none.
 //
 // Services require all of these migrations. With custom table names, each name above starts with the
 // configured name instead.
@@ -42,7 +44,7 @@ package migrate
 //
 //   - migrate.go has Up, Down and the lock for PostgreSQL. The library goose runs the migrations.
 //   - convert.go runs migration 11. heartbeats.go waits for processes to stop, and blockers.go names the sessions
-//     that hold its locks.
+//     that hold its locks. compatible.go runs the later migrations.
 //   - history.go reads goose's history, and checks the preconditions of a migration.
 //   - repair.go restores the version rows after a schema-only dump. contents.go finds what each migration creates.
 //   - indexes.go builds indexes outside goose, so that services can keep running. indexes_catalog.go

@@ -146,8 +146,7 @@ func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provi
 			return err
 		}
 
-		_, err := p.Up(ctx)
-		return err
+		return applyCompatible(ctx, db, d, p, c.progress)
 	})
 }
 

@@ -102,6 +102,12 @@ func (l *mysqlMigrationLock) SessionUnlock(ctx context.Context, conn *sql.Conn) 
 	if l.cluster != nil {
 		l.cluster.unlock(ctx, conn)
 	}
+
+	// A migration that has failed has not restored the settings that it saved, and the connection returns to the pool.
+	_ = restoreSession(ctx, conn, `SET SESSION sql_safe_updates = CAST(COALESCE(@watermill_safe_updates, @@sql_safe_updates) AS UNSIGNED),
+		SESSION lock_wait_timeout = CAST(COALESCE(@watermill_lock_wait, @@lock_wait_timeout) AS UNSIGNED),
+		@watermill_safe_updates = NULL, @watermill_lock_wait = NULL`)
+
 	if errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) {
 		return nil // the server released the named lock when the connection closed
 	}

@@ -77,7 +77,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "up")
 		require.Zero(t, code, stderr)
-		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 11).\n", stdout)
+		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 12).\n", stdout)
 		require.Empty(t, missing())
 	}
 
