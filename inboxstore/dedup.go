@@ -309,18 +309,17 @@ func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 //
 // Store.Abandon uses it to detect a handler that has committed before it failed.
 func (s *sqlDedup) isUnprocessed(ctx context.Context, key inbox.Key) (bool, error) {
-	var state string
-	var found bool
-
+	var row inboxRow
 	err := s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) (err error) {
-		found, err = s.db.Row(ctx, stmtReadInboxState, []any{key.Consumer, key.MessageID}, &state)
+		row, err = s.findRow(ctx, inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID})
 		return err
 	})
 	if err != nil {
 		return false, wrap("abandon", err)
 	}
 
-	return !found || state == inboxAccepted || state == inboxLeased, nil
+	// After a rollback, a different message can have taken the ID.
+	return row.state != inboxProcessed || conflicts(row.key, key), nil
 }
 
 // Seen implements [storeapi.Dedup].

@@ -333,13 +333,13 @@ func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
 	return m.dedup.isUnprocessed(key), nil
 }
 
-// isUnprocessed reports whether the key's message ID has no inbox row, or only that of an accepted or leased
+// isUnprocessed reports whether the key's message ID has no inbox row, or only that of an accepted, leased or different
 // message. Abandon uses it to tell whether a failed handler has committed nevertheless.
 func (d *memoryDedup) isUnprocessed(key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	row, found := d.rows[messageIdentityOf(key)]
-	return !found || row.isAccepted() || row.lease != nil
+	return !found || row.isAccepted() || row.lease != nil || conflicts(row.key, key)
 }
 
 // TryBeginBatch implements [storeapi.Dedup]. It does not wait for other deliveries: a message that another

@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 
 	"github.com/pressly/goose/v3"
@@ -101,6 +102,17 @@ func revertConversion(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goo
 		if _, err := p.DownTo(ctx, conversionMigration); err != nil {
 			return explainNewerRelease(err)
 		}
-		return c.run(ctx)
+
+		err := c.run(ctx)
+		if err == nil {
+			return nil
+		}
+
+		// If the conversion is still in place, this release must be able to restart, and it needs the later migrations.
+		if state, readErr := c.readState(ctx, db); readErr == nil && state.schemaVersion == secondSchemaVersion {
+			_, reapplyErr := p.Up(ctx)
+			return errors.Join(err, reapplyErr)
+		}
+		return err
 	})
 }

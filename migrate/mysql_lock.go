@@ -104,7 +104,7 @@ func (l *mysqlMigrationLock) SessionUnlock(ctx context.Context, conn *sql.Conn) 
 	}
 
 	// A migration that has failed has not restored the settings that it saved, and the connection returns to the pool.
-	_ = restoreSession(ctx, conn, `SET SESSION sql_safe_updates = CAST(COALESCE(@watermill_safe_updates, @@sql_safe_updates) AS UNSIGNED),
+	_ = restoreSession(ctx, conn, `SET SESSION sql_safe_updates = CAST(COALESCE(@watermill_safe_updates, @@sql_safe_updates + 0) AS UNSIGNED),
 		SESSION lock_wait_timeout = CAST(COALESCE(@watermill_lock_wait, @@lock_wait_timeout) AS UNSIGNED),
 		@watermill_safe_updates = NULL, @watermill_lock_wait = NULL`)
 

@@ -89,7 +89,7 @@ func (c catalogSQL) quoteName(name string) string {
 // match a table of the application.
 var libraryTables = []string{
 	"inbox_failures", "inbox_messages",
-	"inbox_schema", "inbox_schema_activity", "inbox_schema_attempts", "inbox_schema_pauses", "inbox_schema_routers",
+	"inbox_schema", "inbox_schema_activity", "inbox_schema_attempts", "inbox_schema_consumers", "inbox_schema_pauses", "inbox_schema_routers",
 	"inbox_stored", "inbox_stored_numbers", "inbox_stored_overruns", "inbox_stored_rates", "inbox_stored_throttles",
 	"outbox_messages", "outbox_messages_ids", "outbox_messages_numbers", "outbox_messages_recurring", "outbox_messages_schedules",
 }

@@ -27,16 +27,16 @@ func sections(db *database) (up, down []string) {
 	text, err := fs.ReadFile(files, "00011_schema_version_two.sql")
 	require.NoError(db.t, err)
 
-	split := func(section string) []string {
-		statements := strings.Split(strings.TrimSpace(sqlComment.ReplaceAllString(section, "")), ";\n")
-		for i := range statements {
-			statements[i] = strings.TrimSpace(statements[i])
-		}
-		return statements
-	}
-
 	upText, downText, _ := strings.Cut(string(text), "-- +goose Down\n")
-	return split(upText), split(downText)
+	return splitStatements(upText), splitStatements(downText)
+}
+
+func splitStatements(section string) []string {
+	statements := strings.Split(strings.TrimSpace(sqlComment.ReplaceAllString(section, "")), ";\n")
+	for i := range statements {
+		statements[i] = strings.TrimSpace(statements[i])
+	}
+	return statements
 }
 
 // runAndDisconnect runs statements on a new connection, and closes it without a commit.

@@ -1,4 +1,5 @@
-// Package versiontwo_test tests migration 11, which converts the tables to schema version 2, and its reversal.
+// Package versiontwo_test tests migration 11, which converts the tables to schema version 2, and its reversal. It also
+// tests the later migrations of that version.
 package versiontwo_test
 
 import (
@@ -79,8 +80,9 @@ func (db *database) exec(statements ...string) {
 	}
 }
 
-// rows returns the result of a query as sorted lines, whose values are named and sorted by column.
-func (db *database) rows(query string) (lines []string) {
+// rows returns the result of a query as sorted lines, whose values are named and sorted by column. It omits the ignored
+// columns.
+func (db *database) rows(query string, ignored ...string) (lines []string) {
 	db.t.Helper()
 
 	tx, err := db.Begin()
@@ -103,7 +105,7 @@ func (db *database) rows(query string) (lines []string) {
 
 		var fields []string
 		for i, column := range columns {
-			if value := values[i].(*sql.NullString); value.Valid {
+			if value := values[i].(*sql.NullString); value.Valid && !slices.Contains(ignored, column) {
 				fields = append(fields, column+"="+value.String)
 			}
 		}
@@ -164,7 +166,7 @@ func (db *database) createVersionOne() {
 	}
 }
 
-// contents returns the rows of the tables that migration 11 changes, by table.
+// contents returns the rows of the tables that migration 11 changes, by table. It omits must_run, which migration 12 adds.
 func (db *database) contents() map[string][]string {
 	db.t.Helper()
 
@@ -177,7 +179,7 @@ func (db *database) contents() map[string][]string {
 	contents := map[string][]string{}
 	for _, table := range tables {
 		// The comment keeps pgx from reusing a statement that it has prepared for the other version's columns.
-		contents[table] = db.rows(fmt.Sprintf(`SELECT * FROM %s /* one of %d */`, table, len(tables)))
+		contents[table] = db.rows(fmt.Sprintf(`SELECT * FROM %s /* one of %d */`, table, len(tables)), "must_run")
 	}
 	return contents
 }
