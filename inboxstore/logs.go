@@ -20,13 +20,14 @@ var (
 	logWebhookChangedBodyRejected = logline.Error{
 		Event:   "webhook_changed_body_rejected",
 		Message: "Event came again with another body",
-		Detail:  "The inbox already has an event with this ID and a different body. The first body is kept, and the webhook responds with 409.",
+		Detail:  "The inbox already has an event with this ID and a different body. This event is stored as a dead letter, and the webhook responds with 409.",
 		Remedy:  "Ask the sender to use a unique ID for each event.",
 	}
 	logWebhookChangedBodyIgnored = logline.Info{
 		Event:   "webhook_changed_body_ignored",
 		Message: "Event came again with another body",
-		Detail:  "The inbox already has an event with this ID and a different body. The first body is kept, and the webhook responds with 200.",
+		Detail:  "The inbox already has an event with this ID and a different body. This event is stored as a dead letter, and the webhook responds with 200.",
+		Remedy:  "Discard the dead letter if it is a duplicate, or else replay it by its row number. If the sender changes the bodies of resends, set an idempotency key in WebhookConfig.Describe.",
 	}
 	logSubscriptionOutcomesUnsaved = logline.Error{
 		Event:   "inbox_subscription_outcomes_unsaved",

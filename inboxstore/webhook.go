@@ -19,6 +19,9 @@ const maxWebhookEvents = 10_000
 // later. It commits the events of each request in a separate transaction before it responds.
 // Duplicates are detected, so senders can safely retry.
 //
+// An event that has the ID of a different message becomes a "reused-" dead letter, without the dead
+// hook. If a sender changes the body of a resend, set an idempotency key in [WebhookConfig.Describe].
+//
 // If the sender disconnects after its request was verified, the handler continues to store the
 // events for up to 30 seconds. A deadline of the request's context still applies.
 //

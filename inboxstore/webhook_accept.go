@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -33,21 +34,23 @@ var (
 func (h *webhook) accept(w http.ResponseWriter, request webhookRequest, events []webhookEvent) {
 	envelopes := h.envelopes(request, events)
 	ctx, firsts := delivery.WithFirsts(request.http.Context())
-	results, err := h.commit(ctx, envelopes)
+	ctx, conflicts := withWebhookConflicts(ctx)
+	results, err := h.commit(ctx, envelopes, conflicts)
 	if err != nil {
 		h.respondNotStored(w, request, events, err)
 		return
 	}
 
 	for i, e := range envelopes {
-		if first := firsts.Of(envelopeKey(e.Consumer, e.Envelope)); first.DeadSeq == results[i].Seq {
-			ident.LogIfCompensated(h.cfg.Logger, envelopeKey(e.Consumer, e.Envelope), first)
+		key := envelopeKey(e.Consumer, e.Envelope)
+		first := firsts.Of(key)
+		if first.DeadSeq == results[i].Seq && backend.Of(results[i]).Verdict != knownid.Conflict {
+			ident.LogIfCompensated(h.cfg.Logger, key, first)
 		}
 	}
 
-	// These lines are not summarized, because each is the only record of a discarded body. Only a verified request
-	// can cause one.
-	changedIDs := h.changedEventIDs(events, envelopes, results)
+	// These lines are not summarized, because each names a dead letter. Only a verified request can cause one.
+	changedIDs := conflicts.messageIDs()
 	for _, id := range changedIDs {
 		if h.cfg.RefuseChanged {
 			logWebhookChangedBodyRejected.Log(h.cfg.Logger, errBodyChanged, h.logFields(id))
@@ -56,7 +59,7 @@ func (h *webhook) accept(w http.ResponseWriter, request webhookRequest, events [
 		}
 	}
 
-	// The transaction has already committed, so a 409 does not undo it for new events or other consumers.
+	// A 409 undoes nothing. The new events and the dead letters have already committed.
 	if h.cfg.RefuseChanged && len(changedIDs) > 0 {
 		respond(w, http.StatusConflict, errBodyChanged.Error())
 		return
@@ -94,9 +97,9 @@ func (h *webhook) envelopes(request webhookRequest, events []webhookEvent) []Env
 	return envelopes
 }
 
-// commit stores the envelopes in a new transaction. The HTTP server cancels requestCtx when the sender disconnects,
-// and commit then continues for disconnectGrace.
-func (h *webhook) commit(requestCtx context.Context, envelopes []Envelope) ([]Result, error) {
+// commit stores the envelopes in a new transaction, and then the dead letters of their conflicts. The HTTP server cancels
+// requestCtx when the sender disconnects, and commit then continues for disconnectGrace.
+func (h *webhook) commit(requestCtx context.Context, envelopes []Envelope, conflicts *webhookConflicts) ([]Result, error) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(requestCtx))
 	defer cancel(nil)
 
@@ -118,6 +121,9 @@ func (h *webhook) commit(requestCtx context.Context, envelopes []Envelope) ([]Re
 	}
 
 	results, err := h.store.AcceptOwn(ctx, envelopes...)
+	if err == nil {
+		err = conflicts.bury(ctx, h.store)
+	}
 	if err != nil && errors.Is(context.Cause(ctx), errGraceExpired) {
 		return nil, fmt.Errorf("%w: %w", errGraceExpired, err)
 	}
@@ -149,19 +155,4 @@ func (h *webhook) respondNotStored(w http.ResponseWriter, request webhookRequest
 		w.Header().Set("Retry-After", strconv.Itoa(int(h.cfg.RetryAfter.Seconds())))
 		respond(w, http.StatusServiceUnavailable, "the event could not be stored; send it again")
 	}
-}
-
-// changedEventIDs returns the ID of each event that repeats, for any consumer, a known ID with a different body. An
-// envelope that matched only by idempotency key is an ordinary duplicate, whose body may differ.
-func (h *webhook) changedEventIDs(events []webhookEvent, envelopes []Envelope, results []Result) []string {
-	var ids []string
-	for i, result := range results {
-		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
-			event := events[i/len(h.cfg.Consumers)] // each event has one envelope per consumer
-			ids = append(ids, event.id)
-		}
-	}
-
-	// An event's envelopes are adjacent, so this leaves one entry for all its consumers.
-	return slices.Compact(ids)
 }

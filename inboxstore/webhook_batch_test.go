@@ -160,6 +160,9 @@ func TestB3_WebhookReportsEachChangedBodyOfABatch(t *testing.T) {
 
 			assert.Equal(t, test.status, response.Code)
 			assert.Equal(t, 3, countAccepted(t, store, "billing"), "the new event is stored")
+			dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+			require.NoError(t, err)
+			assert.Len(t, dead, 4, "each consumer has both changed bodies")
 			assert.Equal(t, 2, log.Count(test.level, "event="+test.event), log.String())
 			assert.True(t, log.Has(test.level, "message_uuid=a"), log.String())
 			assert.True(t, log.Has(test.level, "message_uuid=b"), log.String())

@@ -36,7 +36,8 @@ type WebhookConfig struct {
 	// function that returns nil.
 	Verify func(r *http.Request, body []byte) error
 	// Describe can modify each consumer's envelope before it is accepted, for example to set an
-	// ordering key, a tenant or metadata.
+	// ordering key, a tenant or metadata. If the sender can resend an event with another body, set
+	// e.IdempotencyKey to e.Message.UUID, so that the resend is a duplicate.
 	//
 	// By default, only the consumer, message, topic (the consumer's name) and content type are set.
 	Describe func(r *http.Request, e *Envelope)
@@ -75,10 +76,10 @@ type WebhookConfig struct {
 	//
 	// Defaults to 10 seconds.
 	RetryAfter time.Duration
-	// RefuseChanged makes the webhook respond with 409 if an event has a known ID but a different
-	// body.
+	// RefuseChanged makes the webhook respond with 409 instead of 200 if an event has the ID of a
+	// different message. The event becomes a dead letter in both cases.
 	//
-	// By default, the response is 200 and the first body is kept. See docs/behavior/webhooks.md#duplicates.
+	// See docs/behavior/webhooks.md#duplicates.
 	RefuseChanged bool
 	// Logger logs rejected requests, events that could not be stored, and events that repeat an ID
 	// with a different body. It never receives a body, a signature, or the error of Verify, Split
@@ -97,7 +98,7 @@ func (c *WebhookConfig) setDefaultsAndValidate() error {
 		c.RetryAfter = 10 * time.Second
 	}
 	if c.Logger == nil {
-		// A webhook logs only about events that it did not store. Its warnings, such as a 401 for an outdated secret,
+		// A webhook logs only about events that it did not accept. Its warnings, such as a 401 for an outdated secret,
 		// are therefore as important as its errors.
 		c.Logger = watermill.NewSlogLogger(slog.Default())
 	}

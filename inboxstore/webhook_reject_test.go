@@ -120,7 +120,7 @@ func TestE12_WebhookSummarizesRejections(t *testing.T) {
 	}
 }
 
-// The log line is the only record of a changed body, so a summary must not replace it.
+// Each line names a dead letter, so a summary must not replace it.
 func TestE12_WebhookLogsEveryChangedBody(t *testing.T) {
 	log := testlog.New()
 	config := batchConfig()

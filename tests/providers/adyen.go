@@ -60,6 +60,9 @@ func adyenConfig(key []byte) inboxstore.WebhookConfig {
 			fields := []string{item.MerchantAccountCode, item.EventCode, item.PspReference, item.OriginalReference, item.Success}
 			return strings.Join(fields, ":"), err
 		},
+		Describe: func(_ *http.Request, e *inboxstore.Envelope) {
+			e.IdempotencyKey = e.Message.UUID // a resend can have another eventDate
+		},
 		Respond: func(w http.ResponseWriter, _ *http.Request, _ []byte) {
 			_, _ = io.WriteString(w, "[accepted]") // older webhook configurations require this body
 		},

@@ -19,5 +19,8 @@ func stripeConfig(signingSecret string) inboxstore.WebhookConfig {
 			err := json.Unmarshal(body, &event)
 			return event.ID, err
 		},
+		Describe: func(_ *http.Request, e *inboxstore.Envelope) {
+			e.IdempotencyKey = e.Message.UUID // a resend can have another pending_webhooks
+		},
 	}
 }

@@ -1,0 +1,126 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// An event conflicts if its consumer knows a different message with its ID. The application's call of Accept fails in
+// that case, but a webhook's sender cannot correct the ID. The event therefore becomes a "reused-" dead letter.
+
+var errEventIDReused = fmt.Errorf("%w; a webhook sets e.IdempotencyKey in WebhookConfig.Describe", ident.ErrIDReused)
+
+// A conflictLetter is the dead letter of an envelope whose ID belongs to a different message.
+type conflictLetter struct {
+	dead    inbox.Dead
+	details delivery.Details
+}
+
+// newConflictLetter returns the dead letter of e.
+func newConflictLetter(consumer string, e outboxstore.Envelope, cause error) conflictLetter {
+	key := comparedKey(consumer, e)
+	msg := copyMessage(e.Message)
+
+	return conflictLetter{
+		dead: inbox.Dead{
+			Consumer:       consumer,
+			MessageID:      ident.ReusedID(key),
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+			Topic:          cmp.Or(e.Topic, consumer),
+			Payload:        msg.Payload,
+			Metadata:       msg.Metadata,
+			Error:          cause.Error(),
+			Attempts:       1,
+		},
+		details: delivery.Details{
+			UUID:          msg.UUID,
+			ConflictsWith: msg.UUID,
+			Digest:        key.Digest,
+			OrderingKey:   e.OrderingKey,
+			NoHook:        true,
+		},
+	}
+}
+
+// webhookConflicts collects the conflicts of one request.
+type webhookConflicts struct {
+	mu      sync.Mutex // a wrapper of the store may call Accept concurrently
+	letters []conflictLetter
+}
+
+type webhookConflictsKey struct{}
+
+// withWebhookConflicts returns the context for a webhook's call of Accept. That call passes through the application's
+// wrapper of the store, which may encrypt the payloads. A dead letter must hold what has reached the store, so the store
+// builds it, and only the context is sure to get there.
+func withWebhookConflicts(ctx context.Context) (context.Context, *webhookConflicts) {
+	conflicts := new(webhookConflicts)
+	return context.WithValue(ctx, webhookConflictsKey{}, conflicts), conflicts
+}
+
+// collectWebhookConflicts takes over the conflicts among results if a webhook has called Accept. It clears
+// [Result.Conflict], so that the call does not fail.
+func collectWebhookConflicts(ctx context.Context, envelopes []Envelope, results []Result) error {
+	conflicts, isWebhook := ctx.Value(webhookConflictsKey{}).(*webhookConflicts)
+	if !isWebhook {
+		return nil
+	}
+
+	var letters []conflictLetter
+	for i, e := range envelopes {
+		// The field is also set for the duplicate of a canceled message, but a sender's resend is no conflict.
+		results[i].Conflict = false
+		if backend.Of(results[i]).Verdict == knownid.Conflict {
+			letters = append(letters, newConflictLetter(e.Consumer, e.Envelope, errEventIDReused))
+		}
+	}
+	if len(letters) == 0 {
+		return nil
+	}
+
+	// The transaction can still be retried, with other results.
+	return uow.AfterCommit(ctx, func() { conflicts.add(letters) })
+}
+
+func (c *webhookConflicts) add(letters []conflictLetter) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.letters = append(c.letters, letters...)
+}
+
+// bury stores the collected dead letters. Call it after the transaction of Accept has committed.
+func (c *webhookConflicts) bury(ctx context.Context, store Acceptor) error {
+	for _, letter := range c.letters {
+		err := store.components().protocol.Bury(uow.Detach(ctx), letter.dead, letter.details)
+
+		// After ErrDuplicate, an operator has already replayed this dead letter, or has just erased the ID.
+		if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
+			return err
+		}
+	}
+	return nil
+}
+
+// messageIDs returns each conflicting ID once, even if it conflicts for several consumers.
+func (c *webhookConflicts) messageIDs() []string {
+	ids := make([]string, len(c.letters))
+	for i, letter := range c.letters {
+		ids[i] = letter.details.ConflictsWith
+	}
+
+	// An event's envelopes are adjacent.
+	return slices.Compact(ids)
+}
