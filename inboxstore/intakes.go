@@ -31,14 +31,19 @@ func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 }
 
 // deleteInboxRow deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it.
-// It also deletes the message's failure count in the intake.
+// It also deletes the message's failure count in the intake, and the reservations of its idempotency key in the target.
 //
-// It does nothing if the row is retained, or if the message has passed no intake, in which case the argument in is nil.
+// A retained row stays. The argument in is nil if the message has passed no intake.
 func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) error {
-	if !in.HasRow() || in.Retained {
-		return nil
+	if in.HasRow() && !in.Retained {
+		if err := s.deleteRowAndFailureCount(ctx, in); err != nil {
+			return err
+		}
 	}
+	return s.releaseKeys(ctx, in.Reservations())
+}
 
+func (s sqlIntakes) deleteRowAndFailureCount(ctx context.Context, in *rowformat.Intake) error {
 	// The message may have failed in the intake before it was stored. Only the inbox row hides that failure count from
 	// lists, so the count is deleted too. The exception is a second delivery that awaits a retry in
 	// the intake's retry queue, which still needs the count.
@@ -57,23 +62,38 @@ func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) er
 	return err
 }
 
-// restoreInboxRow inserts the intake's inbox row again, and so undoes deleteInboxRow. It returns false if another
-// message has taken the idempotency key in the intake. The target's deduplication cannot always detect that, because
-// the other message can have another tenant or key in the target. If the intake does not deduplicate, it inserts
-// nothing and returns true.
+// restoreInboxRow undoes deleteInboxRow. It returns false if another message has taken the original idempotency key,
+// in the intake or in the target. The target's deduplication cannot always detect that, because the stored message can
+// have another tenant or key. If the intake does not deduplicate, it inserts nothing and returns true.
 func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (bool, error) {
 	if !in.HasRow() {
 		return true, nil
 	}
 
-	_, firstID, err := s.dedup.insertInboxRow(ctx, in.Key())
+	state, firstID, err := s.dedup.insertInboxRow(ctx, in.Key())
 	if err != nil {
 		return false, err
 	}
 
 	// insertInboxRow returns this message's ID if it has inserted the row, and also if the message still had its row.
 	// Both count as success, because a retained row stays, and older versions of the library delete no intake's row.
-	return firstID == in.MessageID, nil
+	if firstID != in.MessageID {
+		return false, nil
+	}
+
+	_, taken, err := s.reserveKeys(ctx, in)
+	if err != nil {
+		return false, err
+	}
+	if taken == nil {
+		return true, nil
+	}
+
+	// The message stays dead, so it must not keep its ID and key in the intake.
+	if state == inboxInserted {
+		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, in.Consumer, in.MessageID)
+	}
+	return false, err
 }
 
 // Return implements [delivery.IntakeClaim]. publish sends a message from an intake back to a broker. Return

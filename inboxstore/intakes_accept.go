@@ -1,21 +1,23 @@
 package inboxstore
 
 import (
-	"bytes"
 	"context"
-	"maps"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
-	"go.opentelemetry.io/otel"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -24,13 +26,16 @@ import (
 // inbox row for the message. This file decides what Accept does if the target already has the message's ID or key.
 //
 // The original is the message that the target already has. While it is unprocessed, it is also called the predecessor.
-// Its delivery header ([rowformat.Origin]), an entry in the stored metadata, names the intake through which it came. A
-// new message with its ID is a duplicate if it comes from the same intake or has the same content. Otherwise it is a
-// collision, which is rejected because skipping it would lose a message.
+// Its delivery header ([rowformat.Origin]), an entry in the stored metadata, names the intake through which it came.
+//
+// The target compares the messages as they are stored, like any accepted messages. But the intake's function can build
+// another payload in each run, so a message is also a duplicate if the intake has received it as one.
 
-// intakeQueue is the queue for one call of Accept by throttle.Intake. It stores the message with a delivery header,
-// and returns [outboxstore.ErrConflict] if the message collides with that of another intake. After an error, the
-// caller must roll back.
+var errIntakeIDReused = fmt.Errorf("%w; if several intakes share the consumer, "+
+	"prefix e.Message.UUID and any e.IdempotencyKey in the function that you pass to throttle.Intake", ident.ErrIDReusedInHandler)
+
+// intakeQueue is the queue for one call of Accept by throttle.Intake. It stores the message with a delivery header.
+// A conflict becomes a "reused-" dead letter of the target, instead of an error.
 type intakeQueue struct {
 	*sqlQueue
 	opts delivery.IntakeOptions
@@ -73,11 +78,10 @@ func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore
 	return e
 }
 
-// appendStored stores the intake's message in the target's queue, with a delivery header that names the intake. The
-// message replaces a dead predecessor, unless its dead hook has committed. It fails if a different message from another intake has the ID.
+// appendStored stores the intake's message in the target's queue, with a delivery header that names the intake.
 //
-// It skips a duplicate or an unchanged redelivery, and can then delete the inbox row that this delivery has inserted
-// in the intake; see deleteNewIntakeRow.
+// If the target does not accept the message, appendStored can delete the inbox row that this delivery has inserted in
+// the intake; see deleteNewIntakeRow.
 func (q intakeQueue) appendStored(
 	ctx context.Context,
 	consumer string,
@@ -89,59 +93,91 @@ func (q intakeQueue) appendStored(
 		return q.sqlQueue.appendStored(ctx, consumer, envelopes)
 	}
 
-	e := envelopes[0]
-
-	// The lookup comes first, because the append would replace a dead row.
-	predecessor, err := q.findPredecessor(ctx, e.Message.UUID)
+	var skip delivery.IntakeSkip
+	result, err := q.appendOne(ctx, envelopes[0], &skip)
 	if err != nil {
 		return nil, err
 	}
-	if predecessor != nil {
-		skipped, err := q.skipIfCompensated(ctx, e, predecessor)
-		if err != nil {
-			return nil, err
-		}
-		if skipped != nil {
-			return skipped, nil
-		}
+	if q.opts.Skipped != nil {
+		*q.opts.Skipped = skip
+	}
 
-		if q.isRedelivery(e.Message, predecessor) {
-			duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: predecessor.seq}
-			return []outboxstore.Result{duplicate}, q.deleteNewIntakeRow(ctx)
-		}
-		if err := q.checkCollision(e.Message, predecessor.message, predecessor.origin.Intake); err != nil {
-			return nil, err
-		}
+	result.Conflict = false // Accept must not fail, because no retry could help
+	return []outboxstore.Result{result}, nil
+}
+
+// appendOne implements appendStored for the intake's message. If the target does not accept it, skip receives the reason.
+func (q intakeQueue) appendOne(ctx context.Context, e outboxstore.Envelope, skip *delivery.IntakeSkip) (outboxstore.Result, error) {
+	// These lookups come first, because the append can replace a dead row.
+	predecessor, err := q.findPredecessor(ctx, e.Message.UUID)
+	if err != nil {
+		return outboxstore.Result{}, err
+	}
+	compensated, err := q.readIfCompensated(ctx, predecessor)
+	if err != nil {
+		return outboxstore.Result{}, wrap("accept", err)
+	}
+
+	isResend := predecessor != nil && q.isDuplicateInIntake(predecessor.message, predecessor.origin.Intake)
+	duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e}
+	switch {
+	case isResend && compensated != nil:
+		skip.First = compensated.AsFirst()
+		duplicate.Seq = compensated.Seq
+		return duplicate, q.deleteNewIntakeRow(ctx)
+	case isResend && q.isRedelivery(e.Message, predecessor):
+		duplicate.Seq = predecessor.seq
+		return duplicate, q.deleteNewIntakeRow(ctx)
 	}
 
 	origin, err := q.buildOrigin(ctx)
 	if err != nil {
-		return nil, wrap("accept", err)
+		return outboxstore.Result{}, wrap("accept", err)
 	}
 
-	encoded := withMetadata(e, rowformat.EncodeMap(consumer, e.Message.UUID, e.Message, origin))
-
-	results, keptPredecessor, err := q.appendSuperseding(ctx, encoded, e.Message, predecessor)
+	m := &intakeMessage{envelope: e, origin: origin}
+	result, err := q.insert(ctx, m)
 	if err != nil {
-		return nil, err
+		return outboxstore.Result{}, err
 	}
-	if results[0].Outcome != outboxstore.Enqueued {
-		return results, q.finishDuplicate(ctx, e, &results[0])
-	}
-
-	// If findPredecessor has found a dead row under the unprefixed ID, the append has not replaced it, because the IDs
-	// differ. A replay of that row would run the message again, so discard_dead deletes the row, unless
-	// appendSuperseding has kept it as a "reused-" row. queryConsumers serves only to run that statement.
-	if predecessor != nil && !keptPredecessor && predecessor.message.UUID != e.Message.UUID {
-		err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
-			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(predecessor.seq))
-			return err
-		})(ctx)
+	if result.Outcome != outboxstore.Enqueued {
+		skip.First.MessageID = result.Envelope.Message.UUID
+		if compensated != nil && compensated.Seq == result.Seq {
+			skip.First = compensated.AsFirst()
+		}
+		return result, q.finishSkipped(ctx, m, result, skip)
 	}
 
-	// Return the caller's message, instead of the copy with the delivery header.
-	results[0].Envelope.Message = e.Message
-	return results, wrap("accept", err)
+	// The append has kept a dead predecessor if it has another ID or content in the target. Its replay would run the
+	// message again.
+	if isResend && predecessor.state == storedDead {
+		return result, q.discardDead(ctx, predecessor.seq)
+	}
+	return result, nil
+}
+
+// readIfCompensated returns the dead letter of predecessor if its dead hook has committed, and otherwise nil.
+// predecessor may be nil.
+func (q intakeQueue) readIfCompensated(ctx context.Context, predecessor *record) (dead *ident.Compensated, err error) {
+	if predecessor == nil || predecessor.state != storedDead {
+		return nil, nil
+	}
+
+	err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
+		var noClaim *rowClaim
+		dead, err = q.dedup.readCompensated(ctx, predecessor.key, noClaim)
+		return err
+	})(ctx)
+	return dead, err
+}
+
+// discardDead deletes the row with the given number if it is dead.
+func (q intakeQueue) discardDead(ctx context.Context, seq int64) error {
+	discard := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
+		_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(seq))
+		return err
+	})
+	return wrap("accept", discard(ctx))
 }
 
 // buildOrigin returns the delivery header of the message. The header records whether the dead hook has already
@@ -213,18 +249,42 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 	return &r, nil
 }
 
+// isDuplicateInIntake reports whether this intake has received the new message as a duplicate of original, which the
+// target stores. from is the original's intake, or nil if it has passed none.
+func (q intakeQueue) isDuplicateInIntake(original *message.Message, from *rowformat.Intake) bool {
+	if !q.namesSameIntakeRow(from) {
+		return false
+	}
+
+	return slices.ContainsFunc(receivedKeys(original, from), func(key inbox.Key) bool {
+		return knownid.Judge(knownid.Earlier{Key: key}, q.opts.Intake.Key()) == knownid.Duplicate
+	})
+}
+
+// receivedKeys returns the keys with which an intake can receive a stored message again. A redelivery has the broker's
+// content, whose digest the headers of earlier releases lack. A requeue from the dead-letter topic has the stored content.
+func receivedKeys(stored *message.Message, from *rowformat.Intake) []inbox.Key {
+	requeued := from.Key()
+	requeued.Digest = knownid.Digest(from.MessageID, stored.Payload, stored.Metadata)
+	if from.Digest == 0 {
+		return []inbox.Key{requeued}
+	}
+	return []inbox.Key{from.Key(), requeued}
+}
+
 // isRedelivery reports whether msg is an unchanged redelivery of the stored predecessor, which it must then not
-// replace; see [delivery.IntakeOptions.AckIfStoredUnchanged]. A requeue from a dead-letter topic has the same payload
-// too, so only its position or metadata distinguishes it from a redelivery.
+// replace; see [delivery.IntakeOptions.AckIfStoredUnchanged]. A requeue from a dead-letter topic can have the same
+// payload too, so only its position or metadata distinguishes it from a redelivery.
 func (q intakeQueue) isRedelivery(msg *message.Message, predecessor *record) bool {
-	in := &q.opts.Intake
 	from := predecessor.origin.Intake
 	if !q.opts.AckIfStoredUnchanged || !q.namesSameIntakeRow(from) {
 		return false
 	}
 
-	sameKey := in.Tenant == from.Tenant && in.IdempotencyKey == from.IdempotencyKey
-	if !bytes.Equal(in.Digest, from.Digest) || !sameKey {
+	// A duplicate is not enough, because a producer can correct the payload or the key.
+	key := q.opts.Intake.Key()
+	key.Consumer = from.Consumer // which can be the intake's former name
+	if !slices.Contains(receivedKeys(predecessor.message, from), key) {
 		return false
 	}
 	if !isDeadLetter(msg) {
@@ -241,41 +301,75 @@ func (q intakeQueue) isRedelivery(msg *message.Message, predecessor *record) boo
 	return hasMetadata(predecessor.message, transport.StableMetadata(msg.Metadata))
 }
 
-// finishDuplicate handles the envelope e, which the target has skipped as a duplicate with the result r. It
-// rejects a collision, and deletes the intake's inbox row unless the original is processed. r.Conflict stays
-// set only if the original has passed no intake, or if this intake has given two messages the same ID.
-func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope, r *outboxstore.Result) error {
-	msg := e.Message
-	original := r.Envelope.Message.Copy()
+// finishSkipped handles m, which the target has not accepted, with the result r. It stores a conflict as a dead letter,
+// and deletes the intake's inbox row unless m duplicates a processed message. It completes skip, which names the original.
+func (q intakeQueue) finishSkipped(ctx context.Context, m *intakeMessage, r outboxstore.Result, skip *delivery.IntakeSkip) error {
 	id := r.Envelope.Message.UUID
-
+	original := r.Envelope.Message.Copy()
 	from := rowformat.Decode(q.opts.Target, original).Intake
-	if err := q.checkCollision(msg, original, from); err != nil {
-		return err
+
+	// A compensated original is dead too, but will not return.
+	if skip.First.DeadSeq == 0 {
+		if err := q.requireNotReturning(ctx, id, from); err != nil {
+			return err
+		}
 	}
 
-	if err := q.requireNotReturning(ctx, id, from); err != nil {
-		return err
+	match := backend.Of(r)
+	skip.First.Conflict = match.Verdict == knownid.Conflict && !q.isDuplicateInIntake(original, from)
+	if skip.First.Conflict {
+		if err := q.storeConflict(ctx, m); err != nil {
+			return wrap("store the conflicting message", err)
+		}
+		return q.deleteNewIntakeRow(ctx)
 	}
 
-	matchedByKey := from != nil && id != msg.UUID
-	if matchedByKey || q.namesSameIntakeRow(from) {
-		r.Conflict = false
-	}
+	skip.Unverified = q.mayBeDifferent(m.envelope.Message, original, from, match)
 
 	// If the original is processed, it cannot become dead and free its ID and key again, so the intake's row can stay.
-	// That does not hold if e has another idempotency key, which the target has not recorded.
-	if e.IdempotencyKey == "" || e.IdempotencyKey == r.Envelope.IdempotencyKey {
-		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: q.opts.Target, MessageID: id})
+	// That does not hold if m has another idempotency key, which the target has not recorded.
+	key := m.envelope.IdempotencyKey
+	if key == "" || key == r.Envelope.IdempotencyKey {
+		state, err := q.dedup.inboxState(ctx, q.opts.Target, id)
 		if err != nil {
 			return wrap("accept", err)
 		}
-		if state == inboxProcessed { // the message and its key stay duplicates, so the intake's row can stay too
+		if state == inboxProcessed {
 			return nil
 		}
 	}
 
 	return q.deleteNewIntakeRow(ctx)
+}
+
+// storeConflict stores m as a "reused-" dead letter of the target, unless the handler accepts conflicts.
+func (q intakeQueue) storeConflict(ctx context.Context, m *intakeMessage) error {
+	if q.opts.SkipsConflicts {
+		return nil
+	}
+
+	letter := newConflictLetter(q.opts.Target, m.envelope, errIntakeIDReused)
+	letter.details.Origin = m.origin
+	letter.details.Intake = m.origin.Intake.WithoutRow()
+
+	err := q.insertDead(ctx, letter.dead, letter.details)
+	if errors.Is(err, delivery.ErrDuplicate) { // an operator has already replayed this dead letter
+		return nil
+	}
+	return err
+}
+
+// mayBeDifferent reports whether the duplicate msg deserves a warning. from is the intake of its original, or nil.
+func (q intakeQueue) mayBeDifferent(msg, original *message.Message, from *rowformat.Intake, match knownid.Match) bool {
+	earlier := match.Earlier
+
+	// Intakes that share a target may store one event for different purposes, under its one ID or key.
+	if from != nil && !q.isSameIntake(from) {
+		return earlier.Key.Digest != match.Later.Digest || !hasMetadata(original, transport.StableMetadata(msg.Metadata))
+	}
+
+	// An inbox row of an earlier release has no digest, and so matches any content.
+	return earlier.Key.Digest == 0 && !earlier.Erased && earlier.Key.IdempotencyKey == ""
 }
 
 // requireNotReturning returns [delivery.ErrLastAttemptUnfinished] if the original is running or dead, and has already
@@ -323,20 +417,6 @@ func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
 	return wrap("accept", deleteRow(ctx))
 }
 
-// checkCollision returns an error if original is a different message from another intake. from is the original's
-// intake, or nil if it has passed none.
-func (q intakeQueue) checkCollision(msg, original *message.Message, from *rowformat.Intake) error {
-	if from == nil || q.isSameIntake(from) || hasSameContent(msg, original) {
-		return nil
-	}
-	return delivery.CollisionError{
-		Target:   q.opts.Target,
-		Original: original.UUID,
-		Intake:   from.Consumer,
-		Kind:     outboxstore.ErrConflict,
-	}
-}
-
 // isSameIntake reports whether other names this intake, by its current or its former name.
 func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
 	former, _ := q.dedup.allFormerNames.Load(q.opts.Intake.Consumer)
@@ -346,33 +426,6 @@ func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
 // namesSameIntakeRow reports whether other, which may be nil, names the inbox row of this delivery.
 func (q intakeQueue) namesSameIntakeRow(other *rowformat.Intake) bool {
 	return other.HasRow() && q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
-}
-
-// hasSameContent reports whether two messages have the same payload and metadata. It ignores the metadata that
-// a redelivery, a dead-letter topic or the append has added.
-func hasSameContent(msg, stored *message.Message) bool {
-	newMetadata := transport.StableMetadata(msg.Metadata)
-	storedMetadata := transport.StableMetadata(stored.Metadata)
-
-	// The append adds a correlation ID and a trace context if the message lacks them, so such an entry is compared
-	// only if msg has it. If either message has passed a dead-letter topic, these entries are never compared.
-	tracing := append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...)
-	deadLetter := isDeadLetter(msg) || isDeadLetter(stored)
-	wasAdded := func(key, _ string) bool {
-		if slices.Contains(tracing, key) {
-			return deadLetter || msg.Metadata[key] == ""
-		}
-		addedByDeadLettering := strings.HasSuffix(key, "_poisoned") ||
-			strings.HasPrefix(key, "_watermill") ||
-			strings.HasPrefix(key, "amqp.")
-		return deadLetter && addedByDeadLettering
-	}
-
-	maps.DeleteFunc(newMetadata, wasAdded)
-	maps.DeleteFunc(storedMetadata, wasAdded)
-
-	samePayload := bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil)
-	return samePayload && maps.Equal(newMetadata, storedMetadata)
 }
 
 // hasMetadata reports whether msg has all of the entries.

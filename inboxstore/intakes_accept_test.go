@@ -19,27 +19,9 @@ func messageWithKeys(keys ...string) *message.Message {
 	return msg
 }
 
-// An intake skips a message that has the content of the stored message, so a false match loses it.
-func TestB18_IntakeComparesContent(t *testing.T) {
-	const poisoned = middleware.PoisonedTopicKey
-	plain := messageWithKeys()
-
-	for _, key := range []string{delivery.CorrelationKey, "reason_poisoned", "_watermill_added", "amqp.added", "amount"} {
-		require.False(t, hasSameContent(messageWithKeys(key), plain), key)
-		require.Equal(t, key == delivery.CorrelationKey, hasSameContent(plain, messageWithKeys(key)), key)
-
-		// A trip through the poison queue adds keys, but not those of the application.
-		addedInTransit := key != "amount"
-		require.Equal(t, addedInTransit, hasSameContent(messageWithKeys(key, poisoned), plain), key)
-		require.Equal(t, addedInTransit, hasSameContent(plain, messageWithKeys(key, poisoned)), key)
-	}
-
-	require.False(t, hasSameContent(message.NewMessage("m", []byte{}), plain))
-}
-
 // A redelivery leaves a dead message dead. Any other message with its ID must run.
 func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
-	in := rowformat.Intake{Consumer: "billing", MessageID: "m"}
+	in := rowformat.Intake{Consumer: "billing", MessageID: "m", Digest: 1}
 	q := intakeQueue{
 		sqlQueue: &sqlQueue{dedup: &sqlDedup{}},
 		opts:     delivery.IntakeOptions{Intake: in, AckIfStoredUnchanged: true},
@@ -49,11 +31,11 @@ func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 
 	for _, other := range []*rowformat.Intake{
 		nil,
-		{Consumer: "shipping", MessageID: "m"},
-		{Consumer: "billing", MessageID: "other"},
-		{Consumer: "billing", MessageID: "m", Tenant: "other"},
-		{Consumer: "billing", MessageID: "m", IdempotencyKey: "other"},
-		{Consumer: "billing", MessageID: "m", Digest: []byte("other")},
+		{Consumer: "shipping", MessageID: "m", Digest: 1},
+		{Consumer: "billing", MessageID: "other", Digest: 1},
+		{Consumer: "billing", MessageID: "m", Digest: 1, Tenant: "other"},
+		{Consumer: "billing", MessageID: "m", Digest: 1, IdempotencyKey: "other"},
+		{Consumer: "billing", MessageID: "m", Digest: 2},
 	} {
 		stored := &record{message: plain, origin: rowformat.Origin{Intake: other}}
 		require.False(t, q.isRedelivery(plain, stored), "%+v", other)

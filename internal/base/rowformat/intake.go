@@ -26,12 +26,15 @@ type Intake struct {
 	IdempotencyKey string `json:"key,omitempty"`
 	// UUID is the message's UUID in the intake, if that differs from MessageID.
 	UUID []byte `json:"broker_uuid,omitempty"`
-	// Digest identifies the payload that the broker delivered. The row's payload can differ between deliveries.
-	Digest []byte `json:"digest,omitempty"`
+	// Digest is that of [inbox.Key], for the message as the intake received it. The row's content can differ between
+	// deliveries. Earlier releases have written another hash under the name "digest", which is not read.
+	Digest int64 `json:"content_digest,omitempty"`
 	// Topic is the intake's topic, if the row has another topic.
 	Topic string `json:"topic,omitempty"`
 	// Scoped is set if the row has the [Intake.ScopedKey].
 	Scoped bool `json:"scoped,omitempty"`
+	// Reserved is set if the target has further inbox rows with IdempotencyKey; see [Intake.Reservations].
+	Reserved *Reserved `json:"reserved,omitempty"`
 	// Sibling is set if the delivery has already stored another message. Each of them needs a dead hook, so only the
 	// first shares the intake's record of the hook.
 	Sibling bool `json:"sibling,omitempty"`
@@ -41,6 +44,12 @@ type Intake struct {
 	// Retained is set if the intake's handler has had other effects. Its inbox row then stays while the message is
 	// dead, because another delivery would repeat those effects.
 	Retained bool `json:"retained,omitempty"`
+}
+
+// Reserved names the consumer and the tenants under which an intake has reserved a message's original idempotency key.
+type Reserved struct {
+	Target  string   `json:"target"`
+	Tenants []string `json:"tenants"`
 }
 
 // HasRow reports whether the intake deduplicates its messages, and so has written an inbox row for this one. in may be
@@ -56,6 +65,7 @@ func (in *Intake) WithoutRow() *Intake {
 
 	detached := *in
 	detached.MessageID = ""
+	detached.Reserved = nil
 	if detached.UUID == nil { // MessageID has also served as the UUID
 		detached.UUID = []byte(in.MessageID)
 	}
@@ -69,6 +79,7 @@ func (in *Intake) Key() inbox.Key {
 		MessageID:      in.MessageID,
 		Tenant:         in.Tenant,
 		IdempotencyKey: in.IdempotencyKey,
+		Digest:         in.Digest,
 	}
 }
 
@@ -76,6 +87,7 @@ func (in *Intake) Key() inbox.Key {
 func (in *Intake) HookKey() inbox.Key {
 	key := in.Key()
 	key.Consumer = DeadHookConsumer(key.Consumer)
+	key.Digest = 0 // the hook commits once for an ID, whatever its content
 	return key
 }
 
@@ -96,9 +108,40 @@ func (in *Intake) ScopedKey(service string, earlier int) string {
 	return StorableKey("(" + scope + ") " + in.IdempotencyKey)
 }
 
-// PayloadDigest returns the value of [Intake.Digest]. The inbox compares digests to tell a redelivery from a
-// different message with the same ID. Rows store the result, so its length must not change.
-func PayloadDigest(payload []byte) []byte {
-	sum := sha256.Sum256(payload)
-	return sum[:12]
+// Reserve notes that the original idempotency key is reserved in target, where the message has the given tenant.
+//
+// The key is reserved under its original tenant. A key without a tenant is unique among all tenants, so it is also
+// reserved under the new one, which a webhook for the same message would set too.
+func (in *Intake) Reserve(target, tenant string) {
+	in.Reserved = &Reserved{Target: target, Tenants: []string{in.Tenant}}
+	if in.Tenant == "" {
+		in.Reserved.Tenants = append(in.Reserved.Tenants, tenant)
+	}
 }
+
+const reservationPrefix = "intake-key-"
+
+// Reservations returns the keys of the target's inbox rows that reserve the original idempotency key. in may be nil.
+//
+// Their IDs depend on the message's identity in the intake, so that no other message deletes them. Stored rows have
+// these IDs, so they must not change.
+func (in *Intake) Reservations() []inbox.Key {
+	if in == nil || in.Reserved == nil {
+		return nil
+	}
+
+	keys := make([]inbox.Key, len(in.Reserved.Tenants))
+	for i, tenant := range in.Reserved.Tenants {
+		sum := sha256.Sum256(fmt.Appendf(nil, "%+q", []string{in.Consumer, in.MessageID, tenant, in.IdempotencyKey}))
+		keys[i] = inbox.Key{
+			Consumer:       in.Reserved.Target,
+			MessageID:      fmt.Sprintf("%s%x", reservationPrefix, sum[:12]),
+			Tenant:         tenant,
+			IdempotencyKey: in.IdempotencyKey,
+		}
+	}
+	return keys
+}
+
+// IsReservation reports whether id is the ID of one of [Intake.Reservations].
+func IsReservation(id string) bool { return strings.HasPrefix(id, reservationPrefix) }

@@ -3,9 +3,7 @@ package delivery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
@@ -21,6 +19,8 @@ type IntakeOptions struct {
 	Target string
 	// Intake identifies the intake's own inbox row. It is stored in the header of the target's row.
 	Intake rowformat.Intake
+	// ScopedKey replaces the idempotency key if the envelope has another tenant; see [rowformat.Intake.ScopedKey].
+	ScopedKey string
 	// KafkaValues holds the encoded context values of watermill-kafka, which are stored in that header too.
 	KafkaValues string
 	// DeadHookMayHaveRun is set if the message's dead hook may already have committed under the intake's consumer name.
@@ -33,8 +33,18 @@ type IntakeOptions struct {
 	// IntakeRowIsProcessed is set if the transaction has marked the intake's inbox row as processed. If the target
 	// skips the message as a duplicate, the store then deletes that row, because no stored message refers to it.
 	IntakeRowIsProcessed bool
-	// Reuse, if set, is told if the message supersedes a dead message that has its ID and another payload.
-	Reuse ReuseReporter
+	// SkipsConflicts is set if the handler accepts message_id_reused. A conflict then leaves no dead letter.
+	SkipsConflicts bool
+	// Skipped, if set, receives the reason if the target does not accept the message.
+	Skipped *IntakeSkip
+}
+
+// IntakeSkip says why a target has not accepted an intake's message. The intake logs it.
+type IntakeSkip struct {
+	// First is the message that the target already has.
+	First First
+	// Unverified is set for a duplicate that may be a different message.
+	Unverified bool
 }
 
 type intakeKey struct{}
@@ -126,22 +136,3 @@ type IntakeClaim interface {
 	// inbox row in the intake, which would otherwise skip the returning message as a duplicate.
 	Return(ctx context.Context, publish func() error) error
 }
-
-// A CollisionError reports that the target of an intake has a different message with the same ID or idempotency key.
-type CollisionError struct {
-	Target, Original string // the throttled consumer, and the ID of the message that it already has
-	Intake           string // the intake that stored that message, or ""
-	Kind             error  // outboxstore.ErrConflict, for errors.Is; Error omits its text, which names the outbox
-}
-
-func (e CollisionError) Error() string {
-	original := strconv.Quote(e.Original)
-	if e.Intake != "" {
-		original += " from the intake " + strconv.Quote(e.Intake)
-	}
-
-	return fmt.Sprintf("throttle: consumer %q has a different message with the same ID or idempotency key, %s; if both must run, "+
-		"prefix e.Message.UUID and any e.IdempotencyKey in the function that you pass to Intake, and replay this message; otherwise discard it", e.Target, original)
-}
-
-func (e CollisionError) Unwrap() error { return e.Kind }

@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"maps"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -19,42 +20,97 @@ import (
 func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
 		p := newShop(s)
-		prefix := ""
 		p.intake("capture", cfg, nil)
-
-		p.intake("payout", cfg, func(e *outboxstore.Envelope) error {
-			e.Message.UUID = prefix + e.Message.UUID
-			e.IdempotencyKey = prefix + e.IdempotencyKey
-			return nil
-		})
+		p.intake("payout", cfg, nil)
 
 		s.accept(envelopes("", "", "posted", 1))
-		require.NoError(t, p.Deliver("capture", order("same", "", "a"), order("payload", "", "b"), order("metadata", "", "c"), order("first", "", "d")))
-		p.fail(errDeclined, "capture", order("dead", "", "e"))
+		require.NoError(t, p.Deliver("capture", order("same", "", ""), order("payload", "", ""), order("key", "", "a"), order("first", "", "b")))
+		p.fail(errDeclined, "capture", order("compensated", "", ""))
 		before := len(s.started())
 
-		require.NoError(t, p.Deliver("payout", order("same", "", "a")))
+		duplicates := []*message.Message{order("same", "", ""), withPayload(order("second", "", "b"), "other"), order("compensated", "", "")}
+		require.NoError(t, p.Deliver("payout", duplicates...))
+		require.Len(t, p.Dead(), 1)
 
-		for _, msg := range []*message.Message{
-			withPayload(order("payload", "", "b"), "other"), order("metadata", "", "other"), order("key", "", "d"),
-			withPayload(order("dead", "", "e"), "other"), withPayload(order("posted0", "", "f"), "other"),
-		} {
-			require.ErrorIs(t, p.Deliver("payout", msg), outboxstore.ErrConflict)
+		for range 2 { // a redelivery adds no dead letter
+			require.NoError(t, p.Deliver("payout",
+				withPayload(order("payload", "", ""), "other"),
+				order("key", "", "other"),
+				withPayload(order("compensated", "", ""), "other"),
+				withPayload(order("posted0", "", ""), "other"),
+			))
 		}
 
-		require.Len(t, p.Dead(), 6)
-		for _, row := range p.Dead()[1:] {
-			require.Contains(t, row.LastError, "the dead hook did not run")
-			require.Contains(t, row.LastError, "prefix e.Message.UUID")
-		}
-
+		require.Len(t, s.started(), before)
 		require.Len(t, p.refunds, 1)
+		require.Len(t, p.Dead(), 5)
 
-		prefix = "payout/"
-		require.Equal(t, 6, p.replayAll())
+		for _, row := range p.Dead()[1:] {
+			require.Equal(t, consumer, row.Consumer)
+			require.Regexp(t, "^reused-", row.Envelope.Message.UUID)
+			require.Contains(t, row.LastError, "prefix e.Message.UUID")
+
+			_, err := p.inbox.ReplayDead(t.Context(), row.Seq)
+			require.NoError(t, err)
+		}
 
 		require.NoError(t, p.Advance(0))
-		require.ElementsMatch(t, []string{"dead", "payout/payload", "payout/metadata", "payout/key", "payout/dead", "payout/posted0"}, s.started()[before:])
+		require.ElementsMatch(t, []string{"payload", "key", "compensated", "posted0"}, s.started()[before:])
+	})
+}
+
+func TestB18_IntakeThatAcceptsReusedIDsSkipsAConflict(t *testing.T) {
+	p := newShop(newSite(t, dialect.SQLite))
+	p.intake("billing", router.SubscriberConfig{AcceptWarnings: []string{"message_id_reused"}}, nil)
+	p.accept(envelopes("", "", "posted", 1))
+
+	require.NoError(t, p.Deliver("billing", withPayload(order("posted0", "", ""), "other")))
+
+	require.Equal(t, []string{"posted0"}, p.started())
+	require.Empty(t, p.Dead())
+}
+
+// The function that the application passes to Intake builds another payload in each run.
+func TestB18_IntakeRecognizesADuplicateDespiteItsFunction(t *testing.T) {
+	runs := 0
+	stamp := func(e *outboxstore.Envelope) error {
+		runs++
+		e.Message.Payload = []byte(strconv.Itoa(runs))
+		return nil
+	}
+
+	t.Run("dead", func(t *testing.T) {
+		p := newShopWithoutHook(newSite(t, dialect.SQLite))
+		p.intake("billing", router.SubscriberConfig{}, stamp)
+		p.fail(errDeclined, "billing", order("1", "", ""))
+
+		require.NoError(t, p.Deliver("billing", order("1", "", "")))
+
+		require.Equal(t, []string{"1"}, p.started())
+		require.Empty(t, p.Dead())
+	})
+
+	t.Run("compensated", func(t *testing.T) {
+		p := newShop(newSite(t, dialect.SQLite))
+		p.intake("billing", router.SubscriberConfig{}, stamp)
+		p.fail(errDeclined, "billing", order("1", "", ""))
+
+		require.NoError(t, p.Deliver("billing", order("1", "", "")))
+
+		require.Empty(t, p.started())
+		require.Len(t, p.Dead(), 1)
+	})
+
+	t.Run("processed, and purged in the intake", func(t *testing.T) {
+		p := newShop(newSite(t, dialect.SQLite))
+		p.intake("billing", router.SubscriberConfig{}, stamp)
+		require.NoError(t, p.Deliver("billing", order("1", "", "")))
+		p.exec("DELETE FROM inbox_messages WHERE consumer = 'billing'")
+
+		require.NoError(t, p.Deliver("billing", order("1", "", "")))
+
+		require.Equal(t, []string{"1"}, p.started())
+		require.Empty(t, p.Dead())
 	})
 }
 
@@ -68,7 +124,7 @@ func TestB18_IntakesThatSetTheTenantKeepSeparateKeys(t *testing.T) {
 	require.NoError(t, p.Deliver("payout/v1", order("2", "", long)))
 
 	require.NoError(t, p.Deliver("plain", order("3", "", "y")))
-	require.ErrorIs(t, p.Deliver("payout/v1", order("4", "", "y")), outboxstore.ErrConflict)
+	require.NoError(t, p.Deliver("payout/v1", order("4", "", "y")))
 	require.Equal(t, []string{"1", "2", "3"}, p.started())
 }
 
@@ -90,7 +146,7 @@ func TestB18_IntakeUsesTheIDAndKeyOfItsEnvelope(t *testing.T) {
 	require.NoError(t, p.Deliver("tenant", order("keyless1", "", ""), order("keyless2", "", "")))
 
 	p.fail(errDeclined, "plain", order("1", "", "a"), order("p/2", "", "b"))
-	require.ErrorIs(t, p.Deliver("prefix", order("2", "", "c")), outboxstore.ErrConflict)
+	require.NoError(t, p.Deliver("prefix", order("2", "", "c")))
 
 	require.NoError(t, p.Deliver("prefix", order("1", "", "a"), order("3", "", "d")))
 	require.Len(t, p.Dead(), 3, "the dead messages of the other intake remain")
@@ -115,6 +171,11 @@ func TestB18_IntakeLogsReorderingAndUnverifiedDuplicates(t *testing.T) {
 	require.Equal(t, 1, s.log.Count("info", "intake_order_not_kept"), s.log)
 	require.Equal(t, 1, s.log.Count("error", "intake_duplicate_unverified"), s.log)
 	require.Equal(t, 2, s.count("shop_stored"))
+
+	otherStep := message.NewMessage("2", nil)
+	otherStep.Metadata.Set("step", "payout")
+	require.NoError(t, broker.Publish("unordered", otherStep))
+	require.Equal(t, 2, s.log.Count("error", "intake_duplicate_unverified"), s.log)
 }
 
 func TestB18_HandlerGetsTheMessageOfTheBroker(t *testing.T) {

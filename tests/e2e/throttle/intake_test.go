@@ -67,7 +67,7 @@ func TestB18_IntakeRetainsMessagesThatItCannotAccept(t *testing.T) {
 
 	s.accept(envelopes("a", "", "a", 1))
 	require.ErrorContains(t, h.Deliver("loop", message.NewMessage("1", nil)), "another consumer name")
-	require.ErrorIs(t, h.Deliver("orders", message.NewMessage("a0", []byte("other"))), outboxstore.ErrConflict)
+	require.NoError(t, h.Deliver("orders", message.NewMessage("a0", []byte("other"))))
 	require.ErrorIs(t, h.Deliver("orders", message.NewMessage("b", bytes.Repeat([]byte("x"), 300))), outboxstore.ErrInvalid)
 	require.Len(t, h.Dead(), 2)
 }
