@@ -41,7 +41,7 @@ func newBatchesOf(t *testing.T, n int) *batches {
 		Inbox:       b.bench.cfg,
 		UnitOfWork:  b.uowCfg,
 		Order: func(msg *message.Message) uint64 {
-			n, _ := strconv.Atoi(string(msg.Payload))
+			n, _ := strconv.Atoi(msg.Metadata.Get("position"))
 			return uint64(n)
 		},
 	}
@@ -74,12 +74,13 @@ func (b *batches) handler(fn middleware.BatchFunc) message.HandlerFunc {
 }
 
 // deliver calls handler concurrently, with one goroutine per message as Watermill does, and returns the results.
-// Each payload is the message's index in ids.
+// The metadata entry "position" is the message's index in ids.
 func (b *batches) deliver(t *testing.T, handler message.HandlerFunc, ids ...string) []error {
 	results := make([]error, len(ids))
 	var all sync.WaitGroup
 	for i, id := range slices.Backward(ids) {
-		msg := message.NewMessageWithContext(t.Context(), id, []byte(strconv.Itoa(i)))
+		msg := message.NewMessageWithContext(t.Context(), id, []byte("{}"))
+		msg.Metadata.Set("position", strconv.Itoa(i))
 		all.Go(func() {
 			_, results[i] = handler(msg)
 			if msg.Context() != t.Context() || (msg.UUID != id && results[i] != nil) {

@@ -68,7 +68,7 @@ func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 
 	_, err := b.store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "consumer",
-		Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", nil)},
+		Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", []byte("{}"))},
 	})
 	require.NoError(t, err)
 	require.NoError(t, call(t, h, "kept"))
@@ -89,7 +89,7 @@ func TestA1_A2_KeyFromTheConfiguration(t *testing.T) {
 
 	for _, d := range []struct{ payload, order string }{
 		{payload: "1", order: "a"},
-		{payload: "1", order: "b"},
+		{payload: "1"},
 		{payload: "2", order: "a"},
 		{payload: "3", order: "c"},
 		{payload: "4"},

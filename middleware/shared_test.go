@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,7 +43,7 @@ func newSharing(t *testing.T) *sharing {
 	s.cfg = middleware.SharedConfig{
 		Inbox:      s.bench.cfg,
 		UnitOfWork: s.uowCfg,
-		Order:      func(msg *message.Message) uint64 { return uint64(msg.Payload[0]) },
+		Order:      positionOf,
 	}
 	return s
 }
@@ -107,7 +108,8 @@ func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ..
 	synctest.Wait()
 
 	for i, msg := range messages {
-		msg.Payload = []byte{byte(i)}
+		msg.Payload = []byte("{}")
+		msg.Metadata.Set("position", strconv.Itoa(i))
 		ctx := msg.Context()
 		id := msg.UUID
 		all.Go(func() {
@@ -129,6 +131,12 @@ func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ..
 func (s *sharing) requireHandled(t *testing.T, handler message.HandlerFunc, ids string) {
 	t.Helper()
 	require.NoError(t, errors.Join(s.deliver(t, handler, messages(t, ids)...)...))
+}
+
+// positionOf returns the index with which msg was passed to [sharing.deliver].
+func positionOf(msg *message.Message) uint64 {
+	position, _ := strconv.ParseUint(msg.Metadata.Get("position"), 10, 64)
+	return position
 }
 
 var errGoexit = errors.New("the goroutine has ended")
