@@ -122,7 +122,7 @@ func (s *commandService) run(settings router.SubscriberConfig, middlewares ...me
 func (s *commandService) send(ids ...string) {
 	s.sent += len(ids)
 	s.queue.Send(ids...)
-	testutil.EventuallyEqual(s.t, "the acks", s.sent, s.queue.Acks, testutil.Within(4*fixture.Timeout))
+	testutil.EventuallyEqual(s.t, "the acks", s.sent, s.queue.Acks)
 }
 
 // accept stores the messages, all of which must be new to the inbox.
@@ -185,7 +185,7 @@ func inEveryMode(t *testing.T, test func(*testing.T, *commandService, router.Sub
 	modes := map[string]router.SubscriberConfig{
 		"separate": {},
 		"shared":   {Batch: 100},
-		"leased":   {Lease: time.Minute},
+		"leased":   {Mode: router.Leased},
 	}
 
 	for name, open := range stores {
