@@ -66,7 +66,7 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 
 		results, err := outbox.AppendOwn(t.Context(),
 			envelope("a", "new"), envelope("b", "new"), envelope("c", "new"), envelope("a", "newer"))
-		require.NoError(t, err)
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
 
 		vanished := results[0]
 		existing := results[1]

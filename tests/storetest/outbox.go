@@ -163,6 +163,8 @@ func Outbox(t *testing.T, h OutboxHarness) {
 		}
 	}
 
+	t.Run("C1_KnownIDs", func(t *testing.T) { knownIDsOfAppend(t, h) })
+
 	if h.Impatient != nil {
 		t.Run("B1_WaitForAnOpenTransactionIsBounded", func(t *testing.T) {
 			waitForAnOpenTransactionIsBounded(t, newOutboxBench(t, h.Impatient, h.Features))

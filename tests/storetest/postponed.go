@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 const never = time.Hour // a retry delay that does not elapse during a test
@@ -141,7 +142,10 @@ func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 
 	changed := inboxEnvelope("a")
 	changed.Message.Payload = []byte("changed")
-	again := b.accept(t, changed)[0]
+	results, err := b.AcceptOwn(t.Context(), changed)
+	require.ErrorIs(t, err, outboxstore.ErrConflict)
+
+	again := results[0]
 	assert.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
 	assert.Equal(t, first.Seq, again.Seq)
 	assert.True(t, again.Conflict)

@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -68,9 +69,7 @@ func TestF3_InboxCancelInEveryState(t *testing.T) {
 			require.False(t, f.finding(id, inbox.StateCanceled).Erased)
 			require.Equal(t, inbox.Duplicate, f.redeliver(id))
 
-			again := f.accept(id, "", 0)
-			require.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
-			require.False(t, again.Conflict)
+			f.acceptCanceled(id)
 		}
 
 		failing, err := f.store.Failing(ctx, inboxstore.DeadFilter{})
@@ -359,4 +358,15 @@ func TestF3_F5_InboxInvalidArguments(t *testing.T) {
 		_, err = store.Erase(ctx, inbox.Erasure{Consumer: "billing"})
 		require.ErrorContains(t, err, "neither MessageID nor Tenant")
 	})
+}
+
+// acceptCanceled accepts a message again after its cancellation, which must be a conflict.
+func (f inboxFixture) acceptCanceled(id string) inboxstore.Result {
+	f.t.Helper()
+
+	results, err := f.store.AcceptOwn(f.t.Context(), f.envelope(id, "", time.Time{}))
+	require.ErrorIs(f.t, err, outboxstore.ErrConflict, id)
+	require.Equal(f.t, inboxstore.AlreadyAccepted, results[0].Outcome, id)
+	require.True(f.t, results[0].Conflict, id)
+	return results[0]
 }

@@ -153,9 +153,14 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 
 	for _, id := range ids {
 		require.Equal(t, inbox.Duplicate, f.redeliver(id), id)
-		again := f.accept(id, "", 0)
+
+		var again inboxstore.Result
+		if slices.ContainsFunc(f.find(id), func(found inbox.Finding) bool { return found.State == inbox.StateCanceled }) {
+			again = f.acceptCanceled(id)
+		} else {
+			again = f.accept(id, "", 0)
+		}
 		require.Equal(t, inboxstore.AlreadyAccepted, again.Outcome, id)
-		require.False(t, again.Conflict, id)
 		require.NotContains(t, fmt.Sprintf("%+v %s %+v", again, again.Envelope.Message.Payload, f.find(id)), f.secret)
 	}
 

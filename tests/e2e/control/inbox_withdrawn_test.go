@@ -92,10 +92,7 @@ func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 			require.Equal(t, erased, f.finding(id, inbox.StateCanceled).Erased, id)
 			f.cancel(ctx, id, true, inbox.StateCanceled)
 			f.reschedule(ctx, id, time.Now(), false, inbox.StateCanceled)
-			again := f.accept(id, "", 0)
-			require.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
-			require.False(t, again.Conflict, id)
-			require.Empty(t, again.Envelope.Message.Payload)
+			require.Empty(t, f.acceptCanceled(id).Envelope.Message.Payload)
 		}
 
 		require.Equal(t, canceledAt, f.finding("accepted", inbox.StateCanceled).At)

@@ -55,7 +55,7 @@ func TestF3_OutboxCancel(t *testing.T) {
 		}
 
 		results, err := o.AppendOwn(ctx, lane[0], lane[1], lane[0])
-		require.NoError(t, err)
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
 		require.Equal(t, []bool{true, false, true}, []bool{results[0].Conflict, results[1].Conflict, results[2].Conflict})
 	})
 }

@@ -149,6 +149,20 @@ var inboxOperations = []operation{
 		equal(1, must(f.in.DiscardDead(ctx, f.seq(ctx, e.Message.UUID, inbox.StateDead))).Changed)
 		equal("test", must(f.in.ReadEdited(ctx, f.seq(ctx, e.Message.UUID, inbox.StateEdited))).By)
 	}},
+	{"inbox: accept over a dead message", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		for range 2 {
+			equal(inboxstore.Accepted, must(f.in.AcceptOwn(ctx, e))[0].Outcome)
+			f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) { check(inboxtest.Protocol(f.in).Bury(ctx, dead(keys[0]))) })
+		}
+		seq := f.seq(ctx, e.Message.UUID, inbox.StateDead)
+
+		e.Message.Payload = []byte("another message")
+		equal(inboxstore.Accepted, must(f.in.AcceptOwn(ctx, e))[0].Outcome)
+
+		equal(1, must(f.in.DiscardDead(ctx, seq)).Changed)
+		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
+	}},
 	{"inbox: bury and replay a message from an intake", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
 		opts := delivery.IntakeOptions{Target: e.Consumer, DeadHookMayHaveRun: true, IntakeRowIsProcessed: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}

@@ -70,14 +70,16 @@ func TestCanceledRowDeduplicatesUntilItsRecordIsPurged(t *testing.T) {
 	}
 
 	for name, end := range map[string]func(*testing.T, *database){"canceled": cancel, "erased": erase, "stripped": strip} {
-		onEachSQLDatabase(t, name+"/a duplicate is no conflict", func(t *testing.T, db *database) {
+		onEachSQLDatabase(t, name+"/a duplicate is a conflict", func(t *testing.T, db *database) {
 			db.acceptOrder(t, "paid")
 			end(t, db)
 
-			result := db.acceptOrder(t, "paid")
+			again := outboxstore.Envelope{Message: message.NewMessage("order", []byte("paid"))}
+			results, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: again})
 
-			require.Equal(t, inboxstore.AlreadyAccepted, result.Outcome)
-			require.False(t, result.Conflict)
+			require.ErrorIs(t, err, outboxstore.ErrConflict)
+			require.Equal(t, inboxstore.AlreadyAccepted, results[0].Outcome)
+			require.True(t, results[0].Conflict)
 			require.Equal(t, "canceled", db.onlyRow(t).State)
 		})
 

@@ -126,10 +126,9 @@ func TestB14_OtherPayloadWithACompensatedIDIsStored(t *testing.T) {
 		a.decline(b, msg("a"))
 
 		b.send(withPayload("a", "delivered"))
-		a.accept(withPayload("a", "accepted"))
 
-		a.await("three dead letters", func() bool { return a.stored() == inboxstore.Stored{Dead: 3} })
-		require.ElementsMatch(t, []string{"a", "reused: delivered", "reused: accepted"}, a.deadPayloads())
+		a.await("two dead letters", func() bool { return a.stored() == inboxstore.Stored{Dead: 2} })
+		require.ElementsMatch(t, []string{"a", "reused: delivered"}, a.deadPayloads())
 		require.Empty(t, a.effects.all())
 	})
 }
@@ -146,20 +145,22 @@ func TestB14_CopyOfACompensatedMessageIsSkippedAfterAnotherPayload(t *testing.T)
 	})
 }
 
-func TestB14_ResendOfAReplayedOtherPayloadIsSkipped(t *testing.T) {
-	onHookedSetups(t, func(t *testing.T, a *app, _ *broker) {
-		a.declined.Store(true)
-		a.accept(msg("a"))
-		a.await("the dead letter", func() bool { return a.stored() == inboxstore.Stored{Dead: 1} })
-		a.declined.Store(false)
+func TestB14_AcceptRejectsAnotherPayloadWithACompensatedID(t *testing.T) {
+	onHookedSetups(t, func(t *testing.T, a *app, b *broker) {
+		a.decline(b, msg("a"))
+		envelope := func(m *message.Message) inboxstore.Envelope {
+			return inboxstore.Envelope{Consumer: a.consumer, Envelope: outboxstore.Envelope{Message: m}}
+		}
 
-		a.accept(withPayload("a", "other"))
-		_, err := a.store.ReplayDead(t.Context(), a.dead()[1].Seq)
-		require.NoError(t, err)
-		a.await("the replay", func() bool { return a.stored() == inboxstore.Stored{Dead: 1} })
+		results, err := a.store.AcceptOwn(t.Context(), envelope(withPayload("a", "other")), envelope(msg("a")), envelope(msg("b")))
 
-		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(withPayload("a", "other")))
-		require.Equal(t, inboxstore.Stored{Dead: 1}, a.stored())
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
+		require.Equal(t, []bool{true, false, false}, []bool{results[0].Conflict, results[1].Conflict, results[2].Conflict})
+		require.Equal(t, inboxstore.AlreadyAccepted, results[1].Outcome)
+
+		a.await("the other message", func() bool { return a.stored() == inboxstore.Stored{Dead: 1} })
+		require.Equal(t, []string{"a"}, a.deadPayloads())
+		require.Equal(t, []string{"b"}, a.effects.all())
 	})
 }
 

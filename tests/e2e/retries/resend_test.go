@@ -35,9 +35,15 @@ func TestA27_ResendOfAWithdrawnMessageIsSkipped(t *testing.T) {
 				}
 				require.NoError(t, err)
 
-				b.send(withPayload("m1", "sent at 2"), withPayload("m1", "sent at 3"))
+				b.send(withPayload("m1", "sent at 1"), withPayload("m1", "sent at 2"), withPayload("m1", "sent at 3"))
 				assert.Empty(t, a.finish())
-				assert.Empty(t, a.dead())
+
+				// A dead letter would store erased data again.
+				if how == "erase" {
+					assert.Empty(t, a.dead())
+				} else {
+					assert.ElementsMatch(t, []string{"reused: sent at 2", "reused: sent at 3"}, a.deadPayloads())
+				}
 			})
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // Verify checks that every message left by [Fill] in row format 2 has the outcome that its state requires.
@@ -111,7 +112,7 @@ func (s *service) verifyCanceled() {
 	check()
 	for _, name := range []string{"canceled", "erased"} {
 		results, err := s.out.AppendOwn(s.ctx, outgoing(activeTopic, name))
-		require.NoError(s.t, err)
+		require.ErrorIs(s.t, err, outboxstore.ErrConflict)
 		assert.True(s.t, results[0].Conflict, name)
 	}
 	s.resume(pausedHandlers...)
