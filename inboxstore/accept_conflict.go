@@ -57,10 +57,7 @@ func rejectConflicts(ctx context.Context, envelopes []Envelope, results []Result
 		return nil
 	}
 
-	// An intake handles the conflict itself, and its delivery need not fail.
-	if _, byIntake := delivery.IntakeIn(ctx); !byIntake {
-		delivery.RecordConflict(ctx)
-	}
+	delivery.RecordConflict(ctx)
 
 	e := envelopes[conflicts[0]]
 	text := fmt.Sprintf("inboxstore: the inbox contains a different message with the same ID or idempotency key: consumer %q, ID %q: %s",

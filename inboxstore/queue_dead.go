@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -231,15 +230,6 @@ func (s *sqlQueue) deleteAccepted(ctx context.Context, consumer, id string) erro
 	return err
 }
 
-// storeReused stores e as a "reused-" dead letter, in the transaction of ctx.
-func (s *sqlQueue) storeReused(ctx context.Context, consumer string, e outboxstore.Envelope) error {
-	err := s.insertDead(ctx, reusedLetter(consumer, e), delivery.Details{UUID: e.Message.UUID})
-	if errors.Is(err, delivery.ErrDuplicate) { // an operator has replayed the same dead letter
-		return nil
-	}
-	return err
-}
-
 // compareWithCompensated judges key by a compensated message. Unlike another dead message, it keeps its ID.
 func compareWithCompensated(dead *ident.Compensated, key inbox.Key) knownid.Match {
 	return knownid.Compare(knownid.Earlier{Key: dead.Key}, key)
@@ -256,19 +246,4 @@ func compensatedResult(ctx context.Context, dead *ident.Compensated, e outboxsto
 	result.Envelope.Message.Payload = dead.Payload
 	result.Seq = dead.Seq
 	return withMatch(result, match)
-}
-
-// reusedLetter returns the dead letter for an envelope whose ID belongs to a compensated message.
-func reusedLetter(consumer string, e outboxstore.Envelope) inbox.Dead {
-	return inbox.Dead{
-		Consumer:       consumer,
-		MessageID:      ident.ReusedID(comparedKey(consumer, e)),
-		Tenant:         e.Tenant,
-		IdempotencyKey: e.IdempotencyKey,
-		Topic:          e.Topic,
-		Payload:        slices.Clone(e.Message.Payload),
-		Metadata:       e.Message.Metadata,
-		Error:          ident.ErrReusedCompensatedID.Error(),
-		Attempts:       1,
-	}
 }

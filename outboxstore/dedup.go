@@ -72,7 +72,6 @@ type Result struct {
 	Conflict bool
 
 	matchHandle
-	canceled bool
 }
 
 // Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of

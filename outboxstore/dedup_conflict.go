@@ -69,7 +69,6 @@ func (b *appendBatch) recordMatch(i int, original Result, match knownid.Match) {
 		Seq:         original.Seq,
 		Conflict:    match.FailsCall() || keyOnOtherTopic,
 		matchHandle: backend.New(match),
-		canceled:    match.Earlier.Canceled,
 	}
 }
 
