@@ -44,7 +44,6 @@ WHERE i.name IS NULL;
 -- part: own_tables
 table_schema = IF(LOCATE('.', 'inbox_schema') > 0, REPLACE(SUBSTRING_INDEX('inbox_schema', '.', 1), '`', ''), DATABASE()) AND table_name IN (
     {bare_name inbox_messages}, {bare_name inbox_stored}, {bare_name inbox_failures}, {bare_name inbox_stored_overruns},
-    {bare_name inbox_schema_consumers},
     {bare_name inbox_stored_throttles}, {bare_name inbox_stored_rates}, {bare_name outbox_messages}, {bare_name outbox_messages_schedules},
     {bare_name outbox_messages_recurring}, {bare_name inbox_schema}, {bare_name inbox_schema_pauses}, {bare_name inbox_schema_activity},
     {bare_name inbox_schema_attempts}, {bare_name inbox_schema_routers}, {bare_name inbox_stored_numbers}, {bare_name outbox_messages_numbers},

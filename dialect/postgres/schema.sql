@@ -23,7 +23,6 @@ WITH RECURSIVE own AS MATERIALIZED (
                  ('outbox_messages', ARRAY['outbox_messages_keyed', 'outbox_messages_topic', 'outbox_messages_listed',
                                            'outbox_messages_finished', 'outbox_messages_outage']),
                  ('inbox_failures', NULL), ('inbox_stored_overruns', NULL), ('inbox_stored_throttles', NULL), ('inbox_stored_rates', NULL),
-                 ('inbox_schema_consumers', NULL),
                  ('outbox_messages_schedules', NULL), ('outbox_messages_recurring', NULL), ('inbox_schema', NULL),
                  ('inbox_schema_pauses', NULL), ('inbox_schema_activity', NULL), ('inbox_schema_attempts', NULL),
                  ('inbox_schema_routers', NULL), ('inbox_schema_consumers', NULL)) AS w(tab, indexes)

@@ -8,7 +8,6 @@ SELECT max(version) FROM inbox_schema;
 -- name: inspect
 WITH own AS (SELECT name FROM sqlite_master WHERE type IN ('table', 'view') AND name IN (
     {bare_name inbox_messages}, {bare_name inbox_stored}, {bare_name inbox_failures}, {bare_name inbox_stored_overruns},
-    {bare_name inbox_schema_consumers},
     {bare_name inbox_stored_throttles}, {bare_name inbox_stored_rates}, {bare_name outbox_messages}, {bare_name outbox_messages_schedules},
     {bare_name outbox_messages_recurring}, {bare_name inbox_schema}, {bare_name inbox_schema_pauses}, {bare_name inbox_schema_activity},
     {bare_name inbox_schema_attempts}, {bare_name inbox_schema_routers}, {bare_name inbox_schema_consumers}))
