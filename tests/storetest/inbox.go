@@ -70,6 +70,7 @@ func Inbox(t *testing.T, h InboxHarness) {
 		{name: "A1_EveryConsumerTakesAMessageOnce", run: oncePerConsumer},
 		{name: "A1_IdsCompareByteByByte", run: byteByByte},
 		{name: "A1_LongestIdsAreNotCut", run: longestIds},
+		{name: "A1_KnownIDIsADuplicateOrAConflict", run: knownIDIsADuplicateOrAConflict, omit: !hasBatches},
 		{name: "A2_BusinessKeyIsASecondIdentity", run: businessKey},
 		{name: "A2_BusinessKeyOfAFailedMessageIsFree", run: businessKeyIsFree},
 		{name: "A3_RowAndEffectStandOrFallTogether", run: rowAndEffectAreAtomic},
