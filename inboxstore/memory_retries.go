@@ -78,6 +78,9 @@ func (rs *memoryRetries) postpone(
 
 	// The ID is checked first, because a Memory cannot roll back the count.
 	opts := newCallOptions(ctx, details)
+	if err := rs.requireNoConflict(claim, newRecord(p, opts)); err != nil {
+		return 0, 0, err
+	}
 	if err := rs.requireIDNotTaken(claim, newRecord(p, opts)); err != nil {
 		return 0, 0, err
 	}
@@ -126,8 +129,14 @@ func (rs *memoryRetries) schedule(ctx context.Context, claim *rowClaim, failed *
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if claim == nil && rs.dedup.rows[messageIdentityOf(failed.key)].isProcessedOrAccepted() {
-		return nil
+	if claim == nil {
+		redundant, err := rs.isRedundant(failed)
+		if err != nil {
+			return err
+		}
+		if redundant {
+			return nil
+		}
 	}
 
 	r, err := rs.saveFailureInRetry(claim, failed)
@@ -138,6 +147,16 @@ func (rs *memoryRetries) schedule(ctx context.Context, claim *rowClaim, failed *
 	r.leaseToken = "" // ends the lease, if the retry has one
 	r.due = time.Now().Add(wait)
 	return nil
+}
+
+// isRedundant behaves like [transitions.isRedundant]. The caller holds the lock.
+func (rs *memoryRetries) isRedundant(r *record) (bool, error) {
+	if !rs.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted() {
+		return false, nil
+	}
+
+	var noTransaction uow.Conn
+	return r.isRedundantBeside(rs.dedup.findOriginal(noTransaction, r.confirmedKey()).key)
 }
 
 // saveFailureInRetry stores the error and attempt count of a failed delivery in the message's entry in the retry queue,
@@ -178,12 +197,18 @@ func (rs *memoryRetries) neverFailed(_ context.Context, claim *rowClaim) (bool, 
 	return r != nil && r.leaseToken == claim.lease.Receipt && !r.lastError.Valid, nil
 }
 
-// enqueue appends a record to the retry queue, due now, and returns its entry. It deletes any dead message with
-// that ID, which the new delivery supersedes. If the queue already has the message, that entry keeps its position,
+// enqueue appends a record to the retry queue, due now, and returns its entry. It deletes the message's dead
+// row, which the new delivery supersedes. If the queue already has the message, that entry keeps its position,
 // due time and attempts, but may get the new content. The caller holds the lock.
 func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	id := messageIdentityOf(r.key)
-	delete(rs.records.dead, id)
+	if dead := rs.records.dead[id]; dead != nil && r.duplicates(&dead.record) {
+		delete(rs.records.dead, id)
+		r.mustRun = true
+	}
+	if count := rs.records.failures[id]; count != nil && count.mustRun {
+		r.mustRun = true
+	}
 
 	known := rs.records.retrying[id]
 	if known == nil {
@@ -193,6 +218,8 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 		rs.records.retrying[id] = retry
 		return retry
 	}
+
+	known.mustRun = known.mustRun || r.mustRun
 
 	// The entry takes the new content if the payload differs, because the producer may have corrected it. It also
 	// does if the inbox stage has computed the new delivery's idempotency key, because the stored key may be only
@@ -206,6 +233,19 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	}
 
 	return known
+}
+
+// requireNoConflict returns [delivery.ErrConflict] if a different message is processed or accepted under the ID of a
+// failed delivery from a broker.
+func (rs *memoryRetries) requireNoConflict(claim *rowClaim, failed *record) error {
+	if claim != nil {
+		return nil
+	}
+
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	_, err := rs.isRedundant(failed)
+	return err
 }
 
 // requireIDNotTaken returns [delivery.ErrIDTaken] if a different retrying or dead message has the ID of a failed
@@ -292,6 +332,9 @@ func (rs *memoryRetries) bury(
 		if err := reserve(ctx, claim, failed); err != nil {
 			return err
 		}
+		if err := rs.requireRoomForDeath(claim, failed); err != nil {
+			return err
+		}
 
 		if err := rs.requireIDNotTaken(claim, failed); err != nil {
 			return err
@@ -301,12 +344,8 @@ func (rs *memoryRetries) bury(
 		// second copy of the message with the hook's ID. If that original is processed or accepted, the copy is a
 		// duplicate, and must not become dead.
 		if id := hook.key.MessageID; id != d.MessageID {
-			original := inbox.Key{Consumer: d.Consumer, MessageID: id}
-			if err := original.Validate(); err != nil {
+			if err := rs.requireUnprocessed(failed.underID(id)); err != nil {
 				return err
-			}
-			if rs.dedup.seen(original, nil) {
-				return delivery.ErrDuplicate
 			}
 		}
 
@@ -333,6 +372,56 @@ func (rs *memoryRetries) bury(
 
 	// Run what the hook has deferred until the message is dead, such as the erasure of that message.
 	return hook.handling.RunDeferred(ctx)
+}
+
+// requireUnprocessed returns [delivery.ErrDuplicate] if r is processed or accepted, and [delivery.ErrConflict] if a
+// different message is, under its ID.
+func (rs *memoryRetries) requireUnprocessed(r *record) error {
+	if err := r.confirmedKey().Validate(); err != nil {
+		return err
+	}
+
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+
+	var noTransaction uow.Conn
+	original := rs.dedup.findOriginal(noTransaction, r.confirmedKey())
+	switch {
+	case original == nil:
+		return nil
+	case r.duplicatesInboxRow(original.key):
+		return delivery.ErrDuplicate
+	}
+	return delivery.ErrConflict
+}
+
+// requireRoomForDeath makes the checks of [sqlRetries.requireConflictUnerased] and [storedRows.makeRoomForDeath].
+func (rs *memoryRetries) requireRoomForDeath(claim *rowClaim, r *record) error {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+
+	if rs.dedup.isErased(messageIdentity(r.key.Consumer, r.conflictsWith)) {
+		return delivery.ErrDuplicate
+	}
+
+	// A delivery from a broker gets a separate row instead.
+	if claim == nil || !claim.inRetryQueue {
+		return nil
+	}
+
+	dead := rs.records.dead[messageIdentityOf(r.key)]
+	hook := rs.dedup.rows[messageIdentity(rowformat.DeadHookConsumer(r.key.Consumer), r.key.MessageID)]
+	if dead != nil && hook != nil && !r.duplicates(&dead.record) {
+		return delivery.ErrConflict
+	}
+
+	return nil
+}
+
+// isErased reports whether the message with the identity id is erased. The caller holds the lock.
+func (d *memoryDedup) isErased(id identity) bool {
+	row := d.rows[id]
+	return row != nil && row.accepted != nil && row.accepted.erased
 }
 
 // requireUnusedKey returns [delivery.ErrDuplicate] if the key is processed or accepted, and [inbox.ErrInFlight] if
@@ -364,12 +453,16 @@ func (rs *memoryRetries) reserveAccepted(ctx context.Context, claim *rowClaim, _
 // content, so that a replay repeats the message as it was accepted.
 func (rs *memoryRetries) buryAccepted(ctx context.Context, claim *rowClaim, r *record) error {
 	return rs.queue.removeAccepted(ctx, claim, func(e outboxstore.Envelope) {
-		// markDead would reuse the row number of an earlier dead message with this ID. Deleting that one gives r a
-		// new number.
-		delete(rs.records.dead, messageIdentityOf(claim.key))
 		r.key = claim.key
 		r.message = e.Message
 		r.origin = rowformat.Origin{} // the zero origin makes replay accept the message again
+
+		// markDead would reuse the row number of the message's earlier death. Deleting that row gives r a new number.
+		id := messageIdentityOf(r.key)
+		if dead := rs.records.dead[id]; dead != nil && r.duplicates(&dead.record) {
+			delete(rs.records.dead, id)
+		}
+
 		rs.records.markDead(r, e)
 	})
 }
@@ -378,7 +471,11 @@ func (rs *memoryRetries) buryAccepted(ctx context.Context, claim *rowClaim, r *r
 // that row, so that no other delivery can process the message while the dead hook runs, and buryUnaccepted removes it
 // again. It returns an error if the message is processed, accepted or being handled, or if claim has lost its lease.
 func (rs *memoryRetries) reserveUnaccepted(ctx context.Context, claim *rowClaim, r *record) error {
-	if err := requireFresh(rs.queue.tryBegin(ctx, r.confirmedKey(), delivery.BeginOptions{})); err != nil {
+	err := requireFresh(rs.queue.tryBegin(ctx, r.confirmedKey(), delivery.BeginOptions{}))
+	if errors.Is(err, delivery.ErrDuplicate) { // the original can also be a different message
+		return cmp.Or(rs.requireUnprocessed(r), inbox.ErrInFlight)
+	}
+	if err != nil {
 		return err
 	}
 	if claim == nil {
@@ -405,15 +502,24 @@ func (rs *memoryRetries) buryUnaccepted(_ context.Context, claim *rowClaim, r *r
 
 	rs.dedup.remove(rs.dedup.rowOf(r.confirmedKey()))
 
+	// An erasure can have taken effect since the first check.
+	if rs.dedup.isErased(messageIdentity(r.key.Consumer, r.conflictsWith)) {
+		return delivery.ErrDuplicate
+	}
+
 	// movedFrom is another ID under which the message is stored, and the new dead row replaces that row. If that row
 	// is gone, it may have been erased, and its content must not be stored again.
 	if r.movedFrom != "" {
 		id := messageIdentity(r.key.Consumer, r.movedFrom)
-		if rs.records.retryingOrDead(id) == nil {
+		former := rs.records.retryingOrDead(id)
+		if !r.canReplace(former) {
 			return inbox.ErrInFlight
 		}
+
+		if former.state == storedDead {
+			delete(rs.records.dead, id)
+		}
 		delete(rs.records.retrying, id)
-		delete(rs.records.dead, id)
 	}
 
 	// A broker's message passes through the retry queue, so that it is merged with any entry that it already has
@@ -431,16 +537,18 @@ func (rs *memoryRetries) buryUnaccepted(_ context.Context, claim *rowClaim, r *r
 }
 
 // replay makes a dead message pending again, resets its failure count, and reports whether it did so. The message
-// stays dead if another one now has its ID or idempotency key. A broker's message goes to the retry queue, where it
-// is deduplicated on delivery. Any other message is accepted again, and the caller deletes its dead row.
+// stays dead if it is a duplicate. A broker's message goes to the retry queue, where it
+// is deduplicated on delivery. Any other message is accepted again.
 func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued bool, err error) {
+	rs.moveIfIDTaken(&d)
+
 	id := messageIdentityOf(d.key)
 	if d.origin.Broker {
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
 
 		// d is a copy that was read before the lock was taken. The message may since have been replayed, discarded or
-		// marked as dead again. enqueue deletes the dead row.
+		// marked as dead again.
 		row := rs.dedup.rowOf(d.confirmedKey())
 		current := rs.records.dead[id]
 		changedSinceRead := current == nil || current.seq != d.seq
@@ -448,6 +556,7 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 			return false, nil
 		}
 
+		delete(rs.records.dead, id)
 		retry := rs.enqueue(&d.record)
 		retry.attempts = 0
 		delete(rs.records.failures, id)
@@ -460,11 +569,11 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
 
 	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
-		results, err := rs.queue.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
+		result, err := rs.queue.appendReplayed(ctx, d.key, e)
 		if err != nil {
 			return err
 		}
-		if results[0].Outcome != outboxstore.Enqueued { // another message has the ID or idempotency key
+		if result.Outcome != outboxstore.Enqueued { // another message has the ID or idempotency key
 			return nil
 		}
 
@@ -472,18 +581,52 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		// Callbacks run in reverse order, so the count is deleted before a subscriber can claim the message.
 		return uow.AfterCommit(ctx, func() {
 			rs.deleteFailureCount(id)
-			rs.markReplayed(d.key)
+			rs.markReplayed(d)
 			requeued = true
 		})
 	})
 	return requeued, err
 }
 
-// markReplayed records that an accepted message has been dead.
-func (rs *memoryRetries) markReplayed(key inbox.Key) {
+// markReplayed records that an accepted message has been dead, and deletes its dead row d.
+func (rs *memoryRetries) markReplayed(d memoryDead) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if row := rs.dedup.rowOf(key); row != nil && row.isAccepted() {
+
+	if row := rs.dedup.rowOf(d.key); row != nil && row.isAccepted() {
 		row.accepted.replayed = true
 	}
+
+	id := messageIdentityOf(d.key)
+	if current := rs.records.dead[id]; current != nil && current.seq == d.seq {
+		delete(rs.records.dead, id)
+	}
+}
+
+// moveIfIDTaken behaves like [transitions.moveIfIDTaken]. d is a copy of a dead row, which an operator may have edited.
+// It moves with that row, and keeps its content.
+func (rs *memoryRetries) moveIfIDTaken(d *memoryDead) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+
+	id := messageIdentityOf(d.key)
+	dead := rs.records.dead[id]
+	if dead == nil || dead.seq != d.seq {
+		return
+	}
+
+	var noTransaction uow.Conn
+	var taken bool
+	if original := rs.dedup.findOriginal(noTransaction, dead.confirmedKey()); original != nil {
+		taken = !dead.duplicatesInboxRow(original.key)
+	} else if retry := rs.records.retrying[id]; retry != nil {
+		taken = !dead.duplicates(&retry.record)
+	}
+	if !taken {
+		return
+	}
+
+	content := d.message
+	*d = *rs.records.moveDeadToReusedID(id)
+	d.message = content
 }

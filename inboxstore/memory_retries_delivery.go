@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -75,13 +76,16 @@ func (s memoryRetrySource) Claim(
 		// header.
 		e.Message.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
-		claimed = append(claimed, outboxstore.Claimed{
+		c := outboxstore.Claimed{
 			Lease:      outboxstore.Lease{Seq: r.seq, Receipt: r.leaseToken},
 			Envelope:   e,
 			Attempt:    r.claims,
 			Rejections: r.attempts,
 			Until:      r.leaseUntil,
-		})
+		}
+		backend.Set(&c, storage.InboxColumns{Digest: r.key.Digest, MustRun: r.mustRun})
+		claimed = append(claimed, c)
+
 		size += int64(len(e.Message.Payload))
 		if len(claimed) == request.Limit || size >= request.MaxBytes {
 			break

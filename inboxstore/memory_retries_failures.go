@@ -23,7 +23,25 @@ func (m memoryProtocol) Fail(ctx context.Context, f delivery.Failure, details de
 	}
 	m.retries.countMu.Lock()
 	defer m.retries.countMu.Unlock()
-	return m.retries.countFailure(ctx, f, newCallOptions(ctx, details))
+
+	opts := newCallOptions(ctx, details)
+	if m.retries.isCountOfOtherMessage(ctx, f, opts) {
+		return firstAttempt, nil
+	}
+	return m.retries.countFailure(ctx, f, opts)
+}
+
+// isCountOfOtherMessage reports whether a different message is in the retry queue under the ID of f.
+func (rs *memoryRetries) isCountOfOtherMessage(ctx context.Context, f delivery.Failure, opts callOptions) bool {
+	failed := opts.brokerFailure(ctx, f)
+	if failed == nil {
+		return false
+	}
+
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	retry := rs.records.retrying[messageIdentityOf(failed.key)]
+	return retry != nil && failed.requireOwnCount(&retry.record) != nil
 }
 
 // countFailure counts a failed delivery, stores its error, and returns the delivery's attempt number. If the message was
@@ -55,7 +73,7 @@ func (rs *memoryRetries) countFailure(ctx context.Context, f delivery.Failure, o
 
 	known := rs.records.failures[id]
 	if known == nil {
-		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}
+		known = &memoryFailure{Failing: Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}}
 		rs.records.failures[id] = known
 	}
 
@@ -77,12 +95,31 @@ func (rs *memoryRetries) countFailure(ctx context.Context, f delivery.Failure, o
 	known.LastError = inbox.Clean(f.Error, MaxErrorLength)
 	known.Topic = f.Topic
 	known.LastFailedAt = time.Now()
+	known.mustRun = known.mustRun || opts.FailedInHandler
 
+	rs.noteFailure(ctx, f, opts)
+	return attempts, nil
+}
+
+// noteFailure applies the effects that a failure has whether or not it is counted; see [sqlFailures.noteFailure]. The
+// caller holds the lock.
+func (rs *memoryRetries) noteFailure(ctx context.Context, f delivery.Failure, opts callOptions) {
+	id := messageIdentity(f.Consumer, f.MessageID)
 	if mayHaveBacklogKey(ctx, f, opts) {
 		rs.records.clearBacklogKey(id)
 	}
 
-	return attempts, nil
+	claim := deliveryClaim(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
+	if !opts.FailedInHandler || claim == nil || !claim.belongsTo(rs.dedup.storeID()) {
+		return
+	}
+
+	if retry := rs.records.retrying[id]; claim.inRetryQueue && retry != nil {
+		retry.mustRun = true
+	}
+	if row := rs.dedup.rows[id]; !claim.inRetryQueue && row != nil && row.isAccepted() {
+		row.accepted.mustRun = true
+	}
 }
 
 // refreshIfAlreadyStored returns an error if a failure must not be counted, because the broker has redelivered a
@@ -188,11 +225,9 @@ func (rs *memoryRetries) countPostponed(
 		return 0, err
 	}
 
-	if mayHaveBacklogKey(ctx, failureOf(p), opts) {
-		rs.mu.Lock()
-		rs.records.clearBacklogKey(messageIdentityOf(p.Key))
-		rs.mu.Unlock()
-	}
+	rs.mu.Lock()
+	rs.noteFailure(ctx, failureOf(p), opts)
+	rs.mu.Unlock()
 
 	return rs.failureCount(ctx, p.Key)
 }
@@ -236,11 +271,14 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 	for id, f := range rs.records.failures {
 		row := rs.dedup.rows[id]
 		processed := row != nil && row.isProcessed()
+		if retry := rs.records.retrying[id]; processed && retry != nil { // the count may be a different message's
+			processed = retry.duplicatesInboxRow(row.key)
+		}
 		if processed || !filter.matches(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}
 
-		shown := *f
+		shown := f.Failing
 
 		// extendGrace can move the first failure past the last one, which would look wrong in a list.
 		if f.FirstFailedAt.After(f.LastFailedAt) {

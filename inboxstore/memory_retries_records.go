@@ -25,8 +25,14 @@ type memoryRecords struct {
 	// committed.
 	dead map[identity]*memoryDead
 	// failures holds the failure count of each message.
-	failures map[identity]*Failing
+	failures map[identity]*memoryFailure
 	lastSeq  int64 // the last row number assigned to a retry, dead message or saved original
+}
+
+// memoryFailure is the failure count of a message.
+type memoryFailure struct {
+	Failing
+	mustRun bool // one of the failures was the handler's
 }
 
 // memoryRetry is a broker's message in a retry queue of a Memory.
@@ -79,6 +85,9 @@ func (r *record) envelope() outboxstore.Envelope {
 		Tenant:         r.key.Tenant,
 		IdempotencyKey: r.key.IdempotencyKey,
 		OrderingKey:    r.orderingKey,
+		ContentType:    r.contentType,
+		Source:         r.source,
+		OccurredAt:     r.occurredAt,
 	}
 }
 
@@ -152,10 +161,16 @@ func (t *memoryRecords) clearBacklogKey(id identity) {
 }
 
 // markDead stores r as a dead message, and deletes its failure count and its retry. e supplies the envelope fields
-// that operators see. A message that is already dead keeps its row number. The caller holds the lock.
+// that operators see. A message that is already dead keeps its row number, and a different one moves to its "reused-"
+// ID. The caller holds the lock.
 func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	id := messageIdentityOf(r.key)
 	dead := &memoryDead{record: *r, envelopeFields: e, diedAt: time.Now()}
+	dead.mustRun = true
+
+	if known := t.dead[id]; known != nil && !r.duplicates(&known.record) {
+		t.moveDeadToReusedID(id)
+	}
 	if known := t.dead[id]; known != nil {
 		dead.seq = known.seq
 	} else {
@@ -173,7 +188,28 @@ func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	// The dead row has the last error and the number of attempts, and replaces the retry.
 	t.dead[id] = dead
 	delete(t.failures, id)
-	delete(t.retrying, id)
+	t.deleteRetry(r)
+}
+
+// deleteRetry deletes the retry of r. That of a different message stays. The caller holds the lock.
+func (t *memoryRecords) deleteRetry(r *record) {
+	id := messageIdentityOf(r.key)
+	if retry := t.retrying[id]; retry != nil && r.duplicates(&retry.record) {
+		delete(t.retrying, id)
+	}
+}
+
+// moveDeadToReusedID gives the dead message with the identity id its "reused-" ID, and returns it. It replaces a dead
+// row with that ID, which holds the same message. The caller holds the lock.
+func (t *memoryRecords) moveDeadToReusedID(id identity) *memoryDead {
+	dead := t.dead[id]
+	delete(t.dead, id)
+
+	dead.record = *dead.asReusedRow()
+	dead.envelopeFields.IdempotencyKey = dead.key.IdempotencyKey
+	t.dead[messageIdentityOf(dead.key)] = dead
+
+	return dead
 }
 
 // deleteMessage deletes a message's retry, dead row and failure count. The caller holds the lock.

@@ -20,18 +20,8 @@ import (
 func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancels || plan.deletesFailureCount || plan.needsStrippedRow {
 		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
-		// which may contain the erased data. A delete would lock nothing if there is no count, so an upsert first
-		// creates or locks that row. The handler's write then waits for this transaction, and sees the erasure.
-		const (
-			noTopic     = ""
-			noError     = ""
-			noIncrement = 0
-		)
-		args := []any{c.consumer, c.id, noTopic, noError, noIncrement}
-		if _, err := r.operator.db.Row(ctx, stmtUpsertFailureCount, args, new(int)); err != nil {
-			return err
-		}
-		if _, err := r.operator.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {
+		// which may contain the erased data. That write waits for this transaction, and sees the erasure.
+		if err := lockAndDeleteFailureCount(ctx, r.operator.db, c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -177,10 +167,11 @@ func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string)
 	}
 
 	// The statement bury inserts the dead row into inbox_stored. It does not return the number, so findRecord reads it.
-	var noIdempotencyKey any
+	var noIdempotencyKey, noDigest, noOrderingKey, noContentType, noSource, noOccurrence any
 	noPayload := []byte{}
 	_, err = r.operator.db.Exec(ctx, "bury",
-		c.consumer, c.id, topic, noPayload, noMetadata, noError, noAttempts, tenant, noIdempotencyKey)
+		c.consumer, c.id, topic, noPayload, noMetadata, noError, noAttempts, tenant, noIdempotencyKey,
+		noDigest, noOrderingKey, noContentType, noSource, noOccurrence)
 	if err != nil {
 		return 0, err
 	}

@@ -17,7 +17,7 @@ import (
 //
 // Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
 // broker's message in the retry queue, which has none. In statement names, "begin" inserts inbox rows, "unstage"
-// deletes them, "forget" deletes failure counts, and "unpostpone" deletes stored rows.
+// deletes them, and "forget" deletes failure counts.
 
 // usesBulk reports whether n messages are changed with the statements of bulk.sql.
 func (s *transitions) usesBulk(n int) bool {
@@ -101,25 +101,67 @@ func (s *transitions) lockPage(
 	return records, err
 }
 
-// findInboxStates returns, by row number, the state of the inbox row that has each record's ID or confirmed idempotency
-// key, or "" if there is none. If both have a row, the key's row decides, unless the ID's row is processed or
-// accepted. [sqlDedup.find] does the same for one message.
-func (s *transitions) findInboxStates(
-	ctx context.Context,
-	records []*record,
-) (states map[int64]string, err error) {
-	states = make(map[int64]string, len(records))
-	err = s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
+// neighbors describes the other rows that have the ID or confirmed idempotency key of a stored message.
+type neighbors struct {
+	inboxState   string // "" if there is no inbox row
+	inOtherQueue bool   // the consumer's other queue has a row with the ID
+}
+
+// findNeighbors returns the neighbors of records by row number. If both the ID and the key have an inbox row, the key's
+// row decides the state, unless the ID's row is processed or accepted.
+func (s *transitions) findNeighbors(ctx context.Context, records []*record) (map[int64]neighbors, error) {
+	found := make(map[int64]neighbors, len(records))
+	err := s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
 		var seq int64
 		var byID, byKey *string
-		err := scan(&seq, &byID, &byKey)
-		states[seq] = deref(byID)
-		if byKey != nil && !isProcessedOrAccepted(states[seq]) {
-			states[seq] = *byKey
+		var n neighbors
+		if err := scan(&seq, &byID, &byKey, &n.inOtherQueue); err != nil {
+			return err
 		}
-		return err
+
+		n.inboxState = deref(byID)
+		if byKey != nil && !isProcessedOrAccepted(n.inboxState) {
+			n.inboxState = *byKey
+		}
+		found[seq] = n
+		return nil
 	})
-	return states, err
+	return found, err
+}
+
+// moveThoseWithTakenIDs calls moveIfIDTaken for each of the dead records that has a neighbor. It returns the records to
+// replay, and the states of their inbox rows by row number.
+func (s *transitions) moveThoseWithTakenIDs(ctx context.Context, records []*record) ([]*record, map[int64]string, error) {
+	found, err := s.findNeighbors(ctx, records)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	var remaining []*record
+	states := make(map[int64]string, len(records))
+	for _, r := range records {
+		n := found[r.seq]
+		if !isProcessedOrAccepted(n.inboxState) && !n.inOtherQueue {
+			remaining = append(remaining, r)
+			states[r.seq] = n.inboxState
+			continue
+		}
+
+		current, err := s.moveIfIDTaken(ctx, r.seq)
+		if err != nil {
+			return nil, nil, err
+		}
+		if current == nil {
+			continue
+		}
+
+		remaining = append(remaining, current)
+		if current.key.MessageID == r.key.MessageID { // the neighbors of a moved row are those of its former ID
+			states[r.seq] = n.inboxState
+		}
+	}
+
+	return remaining, states, nil
 }
 
 // identitySet holds the message IDs and idempotency keys of the earlier rows of a page.
@@ -137,14 +179,14 @@ func (set identitySet) hasAny(ids ...identity) bool {
 
 // replayMany makes the dead messages among seqs pending again, deletes their failure counts, and returns the consumer
 // of each replayed row. A message stays dead if it would be a duplicate. Unlike replayEach, it uses a fixed number of
-// statements, except for intakes and for the rows that it must try again.
+// statements, except for intakes, taken IDs and the rows that it must try again.
 func (s *transitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
 	if err != nil {
 		return nil, err
 	}
 
-	states, err := s.findInboxStates(ctx, records)
+	records, states, err := s.moveThoseWithTakenIDs(ctx, records)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +240,7 @@ func (s *transitions) replayMany(ctx context.Context, seqs []int64) (consumers [
 }
 
 // chooseReplays returns the dead records that can be replayed, and restores their inbox rows in their intakes. states
-// is the result of findInboxStates. accepted holds the numbers of the chosen rows that need new inbox rows. duplicates
+// is from moveThoseWithTakenIDs. accepted holds the numbers of the chosen rows that need new inbox rows. duplicates
 // holds those of the rows whose ID or idempotency key is taken by an earlier row, or in their intake.
 func (s *transitions) chooseReplays(
 	ctx context.Context,
@@ -258,10 +300,7 @@ func (s *transitions) giveUpMany(
 		return nil, nil, err
 	}
 
-	// A retry is redundant if another delivery has processed or accepted its message. Only retries are checked,
-	// because an accepted message would find its own inbox row.
-	isAccepted := func(r *record) bool { return !rowformat.IsRetryQueue(r.queue) }
-	states, err := s.findInboxStates(ctx, slices.DeleteFunc(slices.Clone(records), isAccepted))
+	found, err := s.findNeighbors(ctx, records)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -270,11 +309,20 @@ func (s *transitions) giveUpMany(
 	earlier := identitySet{}
 	for _, r := range records {
 		ids := identities(r.confirmedKey())
+		isRetry := rowformat.IsRetryQueue(r.queue)
+
+		// Another row with the ID can be a duplicate or a different message. The inbox row of an accepted message is
+		// its own.
+		n := found[r.seq]
+		needsComparison := n.inOtherQueue || (isRetry && isProcessedOrAccepted(n.inboxState))
+
 		switch {
 		case earlier.hasAny(ids...): // giving up the earlier row deletes this row, or frees its key
 			rest = append(rest, r.seq)
-		case isProcessedOrAccepted(states[r.seq]): // the retry is redundant, and is skipped
-		case rowformat.IsRetryQueue(r.queue):
+		case needsComparison:
+			earlier.add(ids...)
+			rest = append(rest, r.seq)
+		case isRetry:
 			earlier.add(ids[0]) // only the ID, because a retry has no inbox row that holds its key
 			retries = append(retries, r)
 		default:
@@ -384,14 +432,8 @@ func (s *transitions) insertInboxRows(
 const maxBulkMetadata = 1 << 20
 
 // buryRecords marks locked rows as dead, after the caller has deleted their inbox rows. It also deletes their failure
-// counts, and any row with the same ID in the consumer's other queue. It changes the records' queue and origin to
-// match. A row without an error gets errorText.
+// counts. It changes the records' queue and origin to match. A row without an error gets errorText.
 func (s *transitions) buryRecords(ctx context.Context, records []*record, errorText string, escape escapeFunc) error {
-	all := recordsJSON(records)
-	if err := s.execRecords(ctx, "unpostpone_records", all); err != nil {
-		return err
-	}
-
 	var rows []recordJSON
 	size := 0
 	for i, r := range records {
@@ -421,5 +463,5 @@ func (s *transitions) buryRecords(ctx context.Context, records []*record, errorT
 		size = 0
 	}
 
-	return s.execRecords(ctx, "forget_records", all)
+	return s.execRecords(ctx, "forget_records", recordsJSON(records))
 }

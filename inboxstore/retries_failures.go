@@ -61,7 +61,7 @@ func (s sqlProtocol) Fail(ctx context.Context, f delivery.Failure, details deliv
 }
 
 // increment counts a failed delivery and stores its error, in the transaction of ctx. It returns the delivery's
-// attempt number. It also takes the message out of a paused backlog, and fails if the message has been erased.
+// attempt number. It also calls noteFailure.
 func (s *sqlFailures) increment(
 	ctx context.Context,
 	f delivery.Failure,
@@ -78,7 +78,7 @@ func (s *sqlFailures) increment(
 	// runs first, because its row lock makes concurrent deliveries of the message record their failures one at a time.
 	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
 	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
-	args := []any{f.Consumer, f.MessageID, topic, lastError, addedAttempts}
+	args := []any{f.Consumer, f.MessageID, topic, lastError, addedAttempts, opts.FailedInHandler}
 	if _, err := s.db.Row(ctx, stmtUpsertFailureCount, args, &attempts); err != nil {
 		return 0, err
 	}
@@ -98,13 +98,31 @@ func (s *sqlFailures) increment(
 		}
 	}
 
-	if mayHaveBacklogKey(ctx, f, opts) {
-		if err := s.clearBacklogKey(ctx, f.Consumer, f.MessageID); err != nil {
-			return attempts, err
+	return attempts, s.noteFailure(ctx, f, opts)
+}
+
+// noteFailure applies the effects that a failure has whether or not it is counted. It sets must_run in the row of a
+// stored message, takes the message out of a paused backlog, and fails if the message has been erased.
+func (s *sqlFailures) noteFailure(ctx context.Context, f delivery.Failure, opts callOptions) error {
+	claim := deliveryClaim(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
+	isOwnRow := claim != nil && claim.belongsTo(s.db.Work())
+	if opts.FailedInHandler && isOwnRow && !claim.stored.MustRun {
+		queue := f.Consumer
+		if claim.inRetryQueue {
+			queue = rowformat.RetryQueue(f.Consumer)
+		}
+		if _, err := s.db.Exec(ctx, "set_must_run", queue, f.MessageID, claim.lease.Receipt, opts.FailedInHandler); err != nil {
+			return err
 		}
 	}
 
-	return attempts, s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
+	if mayHaveBacklogKey(ctx, f, opts) {
+		if err := s.clearBacklogKey(ctx, f.Consumer, f.MessageID); err != nil {
+			return err
+		}
+	}
+
+	return s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 }
 
 // isExcused reports whether less than period has passed since the message's first failure, or less than grace without
@@ -183,8 +201,6 @@ func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID strin
 
 // countPostponed counts the failure of a message that is about to be postponed, and returns the number of its failed
 // deliveries. With [delivery.Details.Uncounted], it leaves the count unchanged and returns it.
-//
-// In both modes, it takes the message out of a paused backlog, and fails if the message has been erased.
 func (s *sqlFailures) countPostponed(
 	ctx context.Context,
 	p delivery.Postponed,
@@ -200,13 +216,7 @@ func (s *sqlFailures) countPostponed(
 		return 0, err
 	}
 
-	if mayHaveBacklogKey(ctx, failureOf(p), opts) {
-		if err := s.clearBacklogKey(ctx, p.Key.Consumer, p.Key.MessageID); err != nil {
-			return 0, err
-		}
-	}
-
-	return attempts, s.requireUnerased(ctx, p.Key.Consumer, p.Key.MessageID, opts)
+	return attempts, s.noteFailure(ctx, failureOf(p), opts)
 }
 
 // failureCount implements [storeapi.Lookups.FailureCount] for both kinds of store.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
@@ -43,9 +44,25 @@ func (s *storedRows) execFenced(ctx context.Context, statement string, args ...a
 	return nil
 }
 
-// deleteRetry deletes the row of a message in the retry queue, if there is one.
-func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
-	_, err = s.db.Exec(ctx, stmtDeleteStoredRow, rowformat.RetryQueue(key.Consumer), key.MessageID)
+// deleteRetry deletes the row of r in the retry queue, if there is one. The retry of a different message stays.
+func (s *storedRows) deleteRetry(ctx context.Context, r *record) error {
+	queue := rowformat.RetryQueue(r.key.Consumer)
+	retry, err := s.readInQueue(ctx, queue, r.key.MessageID)
+	if retry == nil {
+		return err
+	}
+	if !r.duplicates(retry) {
+		return nil
+	}
+
+	_, err = s.db.Exec(ctx, stmtDeleteStoredRow, queue, r.key.MessageID)
+	return err
+}
+
+// setMustRun sets must_run in the retry of r, if r or its failure count requires that.
+func (s *storedRows) setMustRun(ctx context.Context, r *record) error {
+	const anyLeaseToken = ""
+	_, err := s.db.Exec(ctx, "set_must_run", r.queue, r.key.MessageID, anyLeaseToken, r.mustRun)
 	return err
 }
 
@@ -54,45 +71,60 @@ func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error)
 // the inbox stage has computed the key. The row stays unchanged if an operator has edited it, or if the payload is
 // the same and the key is not confirmed.
 func (s *storedRows) replaceContent(ctx context.Context, r *record, content []any, confirmed bool) error {
-	_, err := s.db.Exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
+	args := append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed, knownid.Arg(r.key.Digest))
+	_, err := s.db.Exec(ctx, "replace_message", args...)
 	return err
 }
 
 // insertDead stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
-// overwrites the one with the same ID. insertDead then deletes the message's row in the retry queue, if any.
+// overwrites that of the same message. insertDead then deletes the message's row in the retry queue, if any.
 //
 // It is used when the application calls Bury itself rather than through the middlewares.
 func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFunc) error {
 	// A message that another delivery has processed, or is handling, must not become dead.
-	if err := s.dedup.lockUnhandled(ctx, r); err != nil {
+	if err := s.lockUnhandled(ctx, r); err != nil {
+		return err
+	}
+	if err := s.makeRoomForDeath(ctx, r); err != nil {
 		return err
 	}
 
+	if err := s.upsertDead(ctx, r, escape); err != nil {
+		return err
+	}
+	return s.deleteRetry(ctx, r)
+}
+
+// upsertDead writes r as a dead row of the consumer's main queue, over any row with its ID.
+func (s *storedRows) upsertDead(ctx context.Context, r *record, escape escapeFunc) error {
 	key := r.key
 	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
 
 	metadata := rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)
 
-	_, err := s.db.Exec(ctx, "bury",
-		key.Consumer, key.MessageID, escape(r.topic), r.payload(), escape(metadata),
-		escape(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
-	if err != nil {
-		return err
+	var occurredAt any
+	if !r.occurredAt.IsZero() {
+		occurredAt = r.occurredAt.UnixMicro()
 	}
 
-	return s.deleteRetry(ctx, key)
+	_, err := s.db.Exec(ctx, "bury",
+		key.Consumer, key.MessageID, escape(r.topic), r.payload(), escape(metadata),
+		escape(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey), knownid.Arg(key.Digest),
+		nullable(r.orderingKey), nullable(r.contentType), nullable(r.source), occurredAt)
+	return err
 }
 
-// deleteSuperseded deletes the dead row of a message that also has a row in the retry queue.
+// deleteSuperseded deletes the dead row of a message that also has a row in the retry queue, and sets
+// r.mustRun if it does. The dead row of a different message stays.
 //
 // The newer delivery in the retry queue replaces it, so an operator must not be able to replay the old one. If
 // the dead hook has committed, deleteSuperseded returns [ident.ErrCompensated] instead, and the caller rolls back.
 func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
-	deadRowSeq, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
+	dead, err := s.readInQueue(ctx, r.key.Consumer, r.key.MessageID)
 	if err != nil {
 		return err
 	}
-	if state != storedDead {
+	if dead == nil || dead.state != storedDead || !r.duplicates(dead) {
 		return nil
 	}
 
@@ -117,8 +149,10 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 		}
 	}
 
+	r.mustRun = true
+
 	// discard_dead deletes the row only if it is still dead.
-	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(deadRowSeq))
+	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(dead.seq))
 	return err
 }
 

@@ -19,14 +19,16 @@ JSON_TABLE({1}, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', keyed TINYINT PATH '$.k
 -- The first step omits running messages, because their handlers may have locked the rows.
 -- name: lock_records
 {whole} SELECT JSON_ARRAYAGG(o.seq) INTO @inbox_idle FROM {seqs $1} {row inbox_stored} WHERE {not_running};
-SELECT o.seq, o.consumer, o.message_id, o.state, o.tenant_id, COALESCE(o.idempotency_key, ''), o.metadata, o.last_error, o.rejections
+SELECT o.seq, o.consumer, o.message_id, o.state, o.tenant_id, COALESCE(o.idempotency_key, ''), o.metadata, o.last_error, o.rejections,
+       COALESCE(o.digest, 0)
 FROM {seqs @inbox_idle} {row inbox_stored} WHERE {not_running} {lock o};
 
 -- name: find_records
 SELECT o.seq, {taken {consumer}, o.message_id},
        IF(g.keyed, (SELECT m.state FROM inbox_messages AS k FORCE INDEX (PRIMARY)
                     STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = k.owner
-                    WHERE k.consumer = {consumer} AND k.message_id = {key_of o}), NULL)
+                    WHERE k.consumer = {consumer} AND k.message_id = {key_of o}), NULL),
+       {copy_in {other_queue o.consumer}} IS NOT NULL
 FROM {records $1};
 
 -- The rows are inserted in the same order as in begin_batch, to avoid deadlocks.
@@ -47,15 +49,10 @@ SELECT {consumer}, o.message_id FROM {records @inbox_new};
 DELETE m, k FROM {records $1}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = {consumer} AND m.message_id = o.message_id {with_key};
 
--- name: unpostpone_records
-{whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('seq', s.seq)) INTO @inbox_gone FROM {records $1}
-STRAIGHT_JOIN inbox_stored AS s FORCE INDEX (inbox_stored_id) ON s.consumer = {other_queue o.consumer} AND s.message_id = o.message_id;
-DELETE o FROM {records @inbox_gone};
-
 -- name: bury_records
 UPDATE JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', metadata LONGTEXT CHARACTER SET utf8mb4 PATH '$.metadata')) AS g {row inbox_stored}
 SET o.consumer = {consumer}, o.state = 'dead', o.metadata = COALESCE(g.metadata, o.metadata), o.last_error = IF(LENGTH(o.last_error) > 0, o.last_error, $2),
-    o.due_at = {now}, o.finished_at = {now}, o.lane = NULL, {unleased},
+    o.must_run = TRUE, o.due_at = {now}, o.finished_at = {now}, o.lane = NULL, {unleased},
     o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL;
 
 -- The first two steps take the lock of the part alone for each message from a broker. See superseded

@@ -22,13 +22,14 @@ inbox_stored
 --   $3  topic
 --   $4  error text
 --   $5  increment: 1, or 0 if the delivery is already counted or must not count
+--   $6  whether the handler has failed, which sets must_run
 --
 -- Handler transactions never write inbox_failures, so this statement waits only briefly, for
 -- another update of the same failure record.
 -- name: fail
-INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error)
-VALUES ($1, $2, $3, GREATEST(1, $5), $4)
-ON DUPLICATE KEY UPDATE topic = $3, attempts = attempts + $5, last_error = $4, last_failed_at = {now};
+INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, must_run)
+VALUES ($1, $2, $3, GREATEST(1, $5), $4, $6)
+ON DUPLICATE KEY UPDATE topic = $3, attempts = attempts + $5, last_error = $4, last_failed_at = {now}, must_run = must_run OR $6;
 SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
@@ -59,7 +60,8 @@ SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 -- name: forget
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
--- Returns the failure records of messages that are not processed, most recent failure first.
+-- Returns the failure records of messages that are not processed, most recent failure first. A record
+-- under a processed ID is returned if it belongs to a different message in the retry queue.
 --
 -- Columns: consumer, message ID, topic, number of failed deliveries, last error, time of the first
 -- failure and time of the last failure. Times are microseconds since the Unix epoch.
@@ -85,7 +87,9 @@ SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_fail
 FROM inbox_failures AS f FORCE INDEX ({1})
 WHERE (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, f.last_error) > 0)
   AND f.last_failed_at <= {now} - $4
-  AND NOT ({taken f.consumer, f.message_id} <=> 'p')
+  AND (SELECT m.state = 'p' AND (SELECT 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_id)
+                                 WHERE o.consumer = {retry_queue m.consumer} AND o.message_id = m.message_id AND NOT ({same_message o}) LIMIT 1) IS NULL
+       FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (f.consumer, f.message_id)) IS NOT TRUE
 
 -- Deletes a message's inbox row and the extra row that reserves its idempotency key, so that later
 -- deliveries are not treated as duplicates. The library mainly uses it to remove the rows that the
@@ -109,6 +113,11 @@ WHERE m.consumer = $1 AND m.message_id = $2;
 --   $7  number of failed deliveries
 --   $8  tenant
 --   $9  idempotency key or NULL
+--   $10 digest or NULL
+--   $11 ordering key or NULL
+--   $12 content type or NULL
+--   $13 source or NULL
+--   $14 occurrence time in microseconds since the Unix epoch, or NULL
 --
 -- In the same transaction, the caller first inserts and deletes the message's inbox row (begin and
 -- unstage). This proves that the message is neither processed nor being handled, and blocks other
@@ -117,12 +126,14 @@ WHERE m.consumer = $1 AND m.message_id = $2;
 -- name: bury
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET o.state = 'dead', o.topic = $3, o.payload = $4, o.metadata = $5, o.last_error = $6, o.rejections = $7, o.tenant_id = $8, o.idempotency_key = $9,
-    o.ordering_key = NULL, o.lane = NULL, o.content_type = NULL, o.source = NULL, o.occurred_at = NULL, o.finished_at = {now},
+    o.ordering_key = $11, o.lane = NULL, o.content_type = $12, o.source = $13, o.occurred_at = $14, o.finished_at = {now},
+    o.must_run = TRUE, o.digest = $10,
     o.erased_at = NULL, o.stripped = FALSE, o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.consumer = $1 AND o.message_id = $2;
 {number};
-INSERT INTO inbox_stored (seq, consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key, finished_at)
-SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
+INSERT INTO inbox_stored (seq, consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key, finished_at,
+                          must_run, digest, ordering_key, content_type, source, occurred_at)
+SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now}, TRUE, $10, $11, $12, $13, $14 {unless_kept};
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
 -- the names of retry queues.
@@ -132,9 +143,9 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
 -- name: consumers
 {whole} {select_deep} consumer FROM {queues} ORDER BY consumer;
 
--- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
--- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
--- handled.
+-- Returns one page of dead messages in sequence order. A dead message is omitted if a later delivery
+-- of it was processed, was accepted or is being handled. The inbox row of a different message with its
+-- ID does not hide it.
 --
 -- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
 -- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
@@ -168,7 +179,7 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 -- Whether the dead row o matches the arguments $2 to $4 of list_dead, and has no inbox row.
 -- part: dead_fits
 (LENGTH($2) = 0 OR o.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, o.last_error) > 0) AND o.finished_at <= {now} - $4
-  AND {taken o.consumer, o.message_id} IS NULL
+  AND (SELECT {same_message o} FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id)) IS NOT TRUE
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
 -- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency
@@ -188,11 +199,12 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
       AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
       AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = {key_of o})) AS free
 WHERE free.nth = 1;
-INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
-SELECT x.consumer, x.id, x.tenant, x.k, x.state, x.owner FROM (
-    SELECT o.consumer, o.message_id AS id, o.tenant_id AS tenant, o.idempotency_key AS k, 'a' AS state, NULL AS owner FROM {seqs @inbox_new} {row inbox_stored}
+INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner, digest)
+SELECT x.consumer, x.id, x.tenant, x.k, x.state, x.owner, x.digest FROM (
+    SELECT o.consumer, o.message_id AS id, o.tenant_id AS tenant, o.idempotency_key AS k, 'a' AS state, NULL AS owner, o.digest
+    FROM {seqs @inbox_new} {row inbox_stored}
     UNION ALL
-    SELECT o.consumer, {key_of o}, '', NULL, 'k', o.message_id FROM {seqs @inbox_new} {row inbox_stored} WHERE o.idempotency_key IS NOT NULL) AS x
+    SELECT o.consumer, {key_of o}, '', NULL, 'k', o.message_id, NULL FROM {seqs @inbox_new} {row inbox_stored} WHERE o.idempotency_key IS NOT NULL) AS x
 ORDER BY x.state = 'k', x.consumer, x.id
 ON DUPLICATE REPEAT;
 

@@ -36,7 +36,7 @@ DELETE d FROM inbox_stored AS o FORCE INDEX (PRIMARY)
 STRAIGHT_JOIN inbox_stored AS d FORCE INDEX (inbox_stored_id) ON d.consumer = o.consumer AND d.message_id = o.message_id AND d.state = 'dead'
 WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
-SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased},
+SET o.state = 'dead', o.must_run = TRUE, o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased},
     o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 

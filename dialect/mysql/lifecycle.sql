@@ -13,6 +13,16 @@ inbox_stored
 -- name: find_record
 SELECT seq, state FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 
+-- Returns a stored message without locking it.
+--
+-- Columns: those of lock_record, the payload, and the due time in microseconds since the Unix epoch.
+--
+-- Arguments: $1 sequence number.
+-- name: read_record
+SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections, COALESCE(digest, 0),
+       payload, due_at
+FROM inbox_stored WHERE seq = $1;
+
 -- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
 -- library skips the retry. Another delivery may have taken over and made the message dead. It may also
 -- have processed the message, and a purge may then have deleted both the retry and the deduplication
@@ -26,13 +36,14 @@ SELECT 1 FROM inbox_stored WHERE seq = $3 AND lease_token = $4 AND message_id = 
 -- if $2 is empty and the message has no unexpired lease.
 --
 -- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
--- error and number of failed deliveries.
+-- error, number of failed deliveries and digest (0 if none).
 --
 -- Arguments:
 --   $1  sequence number
 --   $2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
-SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
+SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections, COALESCE(digest, 0)
+FROM inbox_stored
 WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_until < {now})) FOR UPDATE;
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
@@ -48,14 +59,26 @@ WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_
 --   $7  error text
 --   $8  number of failed deliveries
 --   $9  delay until the message is due, in microseconds
+--   $10 digest or NULL
 -- name: update_record
 UPDATE inbox_stored AS o
 SET o.consumer = $2, o.state = $3, o.tenant_id = $4, o.idempotency_key = $5, o.metadata = $6, o.last_error = $7, o.rejections = $8,
     o.due_at = {now} + $9, o.finished_at = IF($3 = 'dead', {now}, NULL), o.lane = IF($3 = 'dead', NULL, o.ordering_key), {unleased},
+    o.digest = $10, o.must_run = o.must_run OR $3 = 'dead',
     o.expired_leases = CASE WHEN $3 <> 'dead' THEN o.expired_leases END,
     o.first_expired_at = CASE WHEN $3 <> 'dead' THEN o.first_expired_at END,
     o.last_expired_at = CASE WHEN $3 <> 'dead' THEN o.last_expired_at END
 WHERE o.seq = $1;
+
+-- Sets must_run in a stored message's row, if the argument or the message's failure record says so.
+--
+-- Arguments: $1 queue name, $2 message ID, $3 the lease token that the row must have, or '' for any,
+-- $4 whether the message is known to need the flag.
+-- name: set_must_run
+SELECT MAX(seq) INTO @inbox_held FROM inbox_stored FORCE INDEX (inbox_stored_id)
+WHERE consumer = $1 AND message_id = $2 AND NOT must_run AND (LENGTH($3) = 0 OR lease_token = $3)
+  AND ($4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1} AND f.message_id = $2));
+UPDATE inbox_stored SET must_run = TRUE WHERE seq = @inbox_held;
 
 -- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
 -- counts reset. Nothing changes if that queue already has a row with the message ID. The caller
@@ -102,7 +125,8 @@ SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
     (SELECT o.topic, NULL AS dead FROM inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer = {retry_queue $1} AND NOT {any_topic o} LIMIT $2)
     UNION ALL
     (SELECT o.topic, 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_due)
-     WHERE o.consumer = $1 AND o.state = 'dead' AND o.topic <> '' AND {from_broker o} AND {taken o.consumer, o.message_id} IS NULL LIMIT $2)
+     WHERE o.consumer = $1 AND o.state = 'dead' AND o.topic <> '' AND {from_broker o}
+       AND (SELECT {same_message o} FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id)) IS NOT TRUE LIMIT $2)
 ) AS found GROUP BY topic ORDER BY topic;
 
 -- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
@@ -121,10 +145,11 @@ SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
 --   $7  idempotency key or NULL
 --   $8  true if the idempotency key was computed after the application's middlewares ran, false if
 --       it is provisional
+--   $9  digest or NULL
 -- name: replace_message
 SET @inbox_payload = $4;
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
-SET topic = $3, payload = @inbox_payload, metadata = $5, tenant_id = $6, idempotency_key = $7
+SET topic = $3, payload = @inbox_payload, metadata = $5, tenant_id = $6, idempotency_key = $7, digest = $9
 WHERE o.consumer = $1 AND o.message_id = $2 AND ($8 OR o.payload <> @inbox_payload) AND NOT ({edited o});
 SET @inbox_payload = NULL;
 
@@ -148,6 +173,20 @@ SELECT seq, state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored
 -- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
 -- name: relabel_record
 UPDATE inbox_stored AS o SET o.message_id = $2, o.metadata = $3, o.last_error = $4 WHERE o.seq = $1;
+
+-- Deletes a stored message. The caller runs lock_record first.
+--
+-- Arguments: $1 sequence number.
+-- name: delete_record
+DELETE FROM inbox_stored WHERE seq = $1;
+
+-- Gives a stored message another ID or digest. The caller runs lock_record first.
+--
+-- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6 digest.
+-- name: move_record
+UPDATE inbox_stored
+SET message_id = $2, idempotency_key = $3, metadata = $4, last_error = $5, digest = $6
+WHERE seq = $1;
 
 -- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
 -- also in a function or a trigger. Without a row, the number of writes is unknown.

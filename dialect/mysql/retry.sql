@@ -32,6 +32,7 @@ inbox_stored
 --   $12  content type or NULL
 --   $13  source or NULL
 --   $14  occurrence time in microseconds since the Unix epoch, or NULL
+--   $15  digest or NULL
 -- name: postpone
 {alone};
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
@@ -39,8 +40,8 @@ SET o.state = 'accepted', {unleased}, o.last_error = $6, o.rejections = $7, o.du
 WHERE o.consumer = $1 AND o.message_id = $2;
 {number};
 INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
-                          ordering_key, lane, due_at, content_type, source, occurred_at)
-SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, $13, $14 {unless_kept};
+                          ordering_key, lane, due_at, content_type, source, occurred_at, digest)
+SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, $13, $14, $15 {unless_kept};
 
 -- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
 -- backoff. Returns its sequence number, or no row if the lease token is no longer current.
@@ -143,11 +144,12 @@ UPDATE inbox_stored SET ordering_key = NULL, lane = NULL WHERE seq = @inbox_held
 --   $6  tenant
 --   $7  idempotency key or NULL
 --   $8  ordering key
+--   $9  digest or NULL
 -- name: behind
 {alone};
 {number};
-INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, lane)
-SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8 {unless_kept};
+INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, lane, digest)
+SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8, $9 {unless_kept};
 
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
 -- longer current is kept.
@@ -221,7 +223,8 @@ ORDER BY o.seq;
 -- part: retrying
 (LENGTH(o.last_error) >= 0 OR {is_retry_queue o.consumer})
     AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0) AND ($5 = 0 OR {last_failure} <= {now} - $5)
-    AND COALESCE({taken {owner o.consumer}, o.message_id}, '') NOT IN ('p', IF({is_retry_queue o.consumer}, 'a', 'p'))
+    AND (SELECT IF({is_retry_queue o.consumer}, m.state IN ('p', 'a') AND {same_message o}, m.state = 'p')
+         FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner o.consumer}, o.message_id)) IS NOT TRUE
 
 -- Whether the row o is a retrying message that is not yet due.
 -- part: early

@@ -21,20 +21,23 @@ CROSS JOIN LATERAL (
 WITH bound AS MATERIALIZED (
     SELECT {limit_lock_wait $2}
 )
-SELECT o.seq, o.consumer, o.message_id, o.state, o.tenant_id, coalesce(o.idempotency_key, ''), o.metadata, o.last_error, o.rejections
+SELECT o.seq, o.consumer, o.message_id, o.state, o.tenant_id, coalesce(o.idempotency_key, ''), o.metadata, o.last_error, o.rejections,
+       coalesce(o.digest, 0)
 FROM inbox_stored AS o, bound
 WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r))
   AND (o.state <> 'leased' OR o.lease_until < now()) IS TRUE
 ORDER BY o.seq FOR UPDATE OF o;
 
 -- Like find_first. Returns each row's sequence number, the state of the inbox row with its message ID, and
--- the state of the inbox row with its idempotency key. A state is NULL if there is no such row.
+-- the state of the inbox row with its idempotency key. A state is NULL if there is no such row. The last
+-- column reports whether the consumer's other queue has a row with the ID.
 --
 -- Arguments: $1 JSON array of {seq, keyed}. The row's idempotency key counts only if keyed is 1.
 -- name: find_records
 SELECT o.seq, (SELECT state::text FROM {row_by_id m.consumer = o.consumer AND m.message_id BETWEEN o.message_id AND o.message_id}),
        CASE WHEN g.keyed = 1 THEN (SELECT state::text FROM {row_by_key m.consumer = o.consumer AND m.tenant_id = o.tenant_id
-                                                           AND m.idempotency_key BETWEEN o.idempotency_key AND o.idempotency_key}) END
+                                                           AND m.idempotency_key BETWEEN o.idempotency_key AND o.idempotency_key}) END,
+       EXISTS (SELECT FROM {stored_by_id s.consumer = {other_queue o.queue} AND s.message_id BETWEEN o.message_id AND o.message_id})
 FROM {records} {record};
 
 -- Like begin. Inserts an inbox row for each stored row in the given order, unless there is a
@@ -55,14 +58,6 @@ RETURNING consumer, message_id;
 WITH found AS MATERIALIZED (SELECT o.consumer, o.message_id FROM {records} {record})
 DELETE FROM inbox_messages AS m USING found WHERE m.consumer = ANY (ARRAY[found.consumer]) AND m.message_id = found.message_id;
 
--- Like unpostpone. Deletes the rows with the same message IDs from their consumers' other queues.
---
--- Arguments: $1 JSON array of {seq}.
--- name: unpostpone_records
-DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(
-    SELECT stored.seq FROM {records} {record}
-    CROSS JOIN LATERAL {stored_by_id s.consumer = {other_queue o.queue} AND s.message_id BETWEEN o.message_id AND o.message_id}));
-
 -- Like update_record with the state 'dead'. Moves the rows to their consumers' main queues.
 --
 -- Arguments:
@@ -74,7 +69,7 @@ DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(
 WITH found AS MATERIALIZED (SELECT o.part, o.location, o.consumer, g.metadata FROM {records} {record})
 UPDATE inbox_stored AS d
 SET consumer = found.consumer, state = 'dead', metadata = coalesce(found.metadata, d.metadata), last_error = coalesce(nullif(d.last_error, ''), $2::text),
-    due_at = now(), finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    must_run = true, due_at = now(), finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 FROM found WHERE d.ctid = found.location AND d.tableoid = found.part;
 

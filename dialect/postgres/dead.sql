@@ -10,14 +10,16 @@
 --   $3  topic
 --   $4  error text
 --   $5  increment: 1, or 0 if the delivery is already counted or must not count
+--   $6  whether the handler has failed, which sets must_run
 --
 -- Handler transactions never write inbox_failures, so this statement waits only briefly, for
 -- another update of the same failure record.
 -- name: fail
-INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error)
-VALUES ($1, $2, $3, greatest(1, $5::int), $4)
+INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error, must_run)
+VALUES ($1, $2, $3, greatest(1, $5::int), $4, $6::boolean)
 ON CONFLICT (consumer, message_id) DO UPDATE
-SET topic = excluded.topic, attempts = f.attempts + $5::int, last_error = excluded.last_error, last_failed_at = now()
+SET topic = excluded.topic, attempts = f.attempts + $5::int, last_error = excluded.last_error, last_failed_at = now(),
+    must_run = f.must_run OR excluded.must_run
 RETURNING attempts;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
@@ -48,7 +50,8 @@ SELECT attempts FROM inbox_failures, {by_index} WHERE consumer = $1 AND message_
 -- name: forget
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
--- Returns the failure records of messages that are not processed, most recent failure first.
+-- Returns the failure records of messages that are not processed, most recent failure first. A record
+-- under a processed ID is returned if it belongs to a different message in the retry queue.
 --
 -- Columns: consumer, message ID, topic, number of failed deliveries, last error, time of the first
 -- failure and time of the last failure. Times are microseconds since the Unix epoch.
@@ -78,7 +81,10 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
 ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text)
   AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
   AND f.last_failed_at <= now() - $4::bigint * interval '1 microsecond'
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE
+                    AND NOT EXISTS (SELECT FROM inbox_stored AS o
+                                    WHERE o.consumer = {retry_queue m.consumer} AND o.message_id = m.message_id AND NOT ({same_message o}) OFFSET 0)
+                  OFFSET 0)
 
 -- Deletes a message's inbox row, so that later deliveries are not treated as duplicates. Usually
 -- the begin statement inserted that row earlier in the same transaction.
@@ -100,6 +106,11 @@ DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 --   $7  number of failed deliveries
 --   $8  tenant
 --   $9  idempotency key or NULL
+--   $10 digest or NULL
+--   $11 ordering key or NULL
+--   $12 content type or NULL
+--   $13 source or NULL
+--   $14 occurrence time in microseconds since the Unix epoch, or NULL
 --
 -- In the same transaction, the caller first inserts and deletes the message's inbox row (begin and
 -- unstage). This proves that the message is neither processed nor being handled, and blocks other
@@ -107,12 +118,14 @@ DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 -- or left over from a message whose inbox row was purged.
 -- name: bury
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
-                          idempotency_key, finished_at)
-VALUES ($1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, now())
+                          idempotency_key, finished_at, must_run, digest, ordering_key, content_type, source, occurred_at)
+VALUES ($1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, now(), true, $10::bigint, $11::text, $12::text, $13::text,
+        timestamptz 'epoch' + $14::bigint * interval '1 microsecond')
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata = excluded.metadata, last_error = excluded.last_error,
     rejections = excluded.rejections, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
-    ordering_key = NULL, content_type = NULL, source = NULL, occurred_at = NULL, finished_at = excluded.finished_at,
+    ordering_key = excluded.ordering_key, content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
+    finished_at = excluded.finished_at, must_run = true, digest = excluded.digest,
     erased_at = NULL, stripped = false, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL;
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
@@ -120,9 +133,9 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
 -- name: consumers
 SELECT consumer FROM {consumers_of inbox_stored} AS k;
 
--- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
--- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
--- handled.
+-- Returns one page of dead messages in sequence order. A dead message is omitted if a later delivery
+-- of it was processed, was accepted or is being handled. The inbox row of a different message with its
+-- ID does not hide it.
 --
 -- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
 -- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
@@ -160,7 +173,7 @@ ORDER BY o.seq
   AND ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text)
   AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
   AND o.finished_at <= now() - $4::bigint * interval '1 microsecond'
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)) IS TRUE
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0)) IS TRUE
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
 -- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency
@@ -173,12 +186,12 @@ ORDER BY o.seq
 WITH bound AS MATERIALIZED (
     SELECT {limit_lock_wait $2}
 ), dead AS MATERIALIZED (
-    SELECT o.consumer, o.message_id, o.tenant_id, o.idempotency_key FROM inbox_stored AS o, bound
+    SELECT o.consumer, o.message_id, o.tenant_id, o.idempotency_key, o.digest FROM inbox_stored AS o, bound
     WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
     ORDER BY o.seq FOR UPDATE OF o
 )
-INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
-SELECT 'a', consumer, message_id, tenant_id, idempotency_key FROM dead
+INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
+SELECT 'a', consumer, message_id, tenant_id, idempotency_key, digest FROM dead
 ORDER BY consumer, message_id
 ON CONFLICT DO NOTHING;
 

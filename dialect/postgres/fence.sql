@@ -73,7 +73,7 @@ SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled
 -- name: fence_bury
 WITH buried AS (
     UPDATE inbox_stored
-    SET state = 'dead', finished_at = now(), last_error = $3::text, rejections = $4::int, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    SET state = 'dead', must_run = true, finished_at = now(), last_error = $3::text, rejections = $4::int, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
         expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
     WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id

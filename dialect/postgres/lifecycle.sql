@@ -8,6 +8,16 @@
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $2::text;
 
+-- Returns a stored message without locking it.
+--
+-- Columns: those of lock_record, the payload, and the due time in microseconds since the Unix epoch.
+--
+-- Arguments: $1 sequence number.
+-- name: read_record
+SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0),
+       payload, (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint
+FROM inbox_stored WHERE seq = $1::bigint;
+
 -- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
 -- library skips the retry. Another delivery may have taken over and made the message dead. It may also
 -- have processed the message, and a purge may then have deleted both the retry and the deduplication
@@ -36,13 +46,14 @@ WHERE message_id = $2::text AND lease_token = $4::text AND CASE WHEN unchanged T
 -- if $2 is empty and the message has no unexpired lease.
 --
 -- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
--- error and number of failed deliveries.
+-- error, number of failed deliveries and digest (0 if none).
 --
 -- Arguments:
 --   $1  sequence number
 --   $2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
-SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
+SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
+FROM inbox_stored
 WHERE seq = $1::bigint AND (lease_token = $2::text OR $2::text = '' AND (state <> 'leased' OR lease_until < now()))
 FOR UPDATE;
 
@@ -59,15 +70,26 @@ FOR UPDATE;
 --   $7  error text
 --   $8  number of failed deliveries
 --   $9  delay until the message is due, in microseconds
+--   $10 digest or NULL
 -- name: update_record
 UPDATE inbox_stored
 SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key = $5::text, metadata = $6::text,
     last_error = $7::text, rejections = $8::int, due_at = now() + $9::bigint * interval '1 microsecond',
     finished_at = CASE WHEN $3::text = 'dead' THEN now() END, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    digest = $10::bigint, must_run = must_run OR $3::text = 'dead',
     expired_leases = CASE WHEN $3::text <> 'dead' THEN expired_leases END,
     first_expired_at = CASE WHEN $3::text <> 'dead' THEN first_expired_at END,
     last_expired_at = CASE WHEN $3::text <> 'dead' THEN last_expired_at END
 WHERE seq = $1::bigint;
+
+-- Sets must_run in a stored message's row, if the argument or the message's failure record says so.
+--
+-- Arguments: $1 queue name, $2 message ID, $3 the lease token that the row must have, or '' for any,
+-- $4 whether the message is known to need the flag.
+-- name: set_must_run
+UPDATE inbox_stored SET must_run = true
+WHERE consumer = $1::text AND message_id = $2::text AND NOT must_run AND ($3::text = '' OR lease_token = $3::text)
+  AND ($4::boolean OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1::text} AND f.message_id = $2::text));
 
 -- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
 -- counts reset. Nothing changes if that queue already has a row with the message ID. The caller
@@ -115,9 +137,10 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
     SELECT o.topic, 0 AS dead FROM (SELECT topic, metadata FROM inbox_stored WHERE consumer = {retry_queue $1::text} LIMIT $2::int) AS o
     WHERE NOT {any_topic o}
     UNION ALL
-    SELECT o.topic, 1 FROM (SELECT consumer, message_id, topic, metadata FROM inbox_stored AS o WHERE o.consumer = $1::text AND {1} LIMIT $2::int) AS o
+    SELECT o.topic, 1 FROM (SELECT consumer, message_id, tenant_id, idempotency_key, digest, topic, metadata
+                            FROM inbox_stored AS o WHERE o.consumer = $1::text AND {1} LIMIT $2::int) AS o
     WHERE o.topic <> '' AND {from_broker o}
-      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)
+      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0)
 ) AS found GROUP BY topic ORDER BY topic
 
 -- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
@@ -136,9 +159,10 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
 --   $7  idempotency key or NULL
 --   $8  true if the idempotency key was computed after the application's middlewares ran, false if
 --       it is provisional
+--   $9  digest or NULL
 -- name: replace_message
 UPDATE inbox_stored AS o
-SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text
+SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text, digest = $9::bigint
 WHERE o.consumer = $1::text AND o.message_id = $2::text AND ($8::boolean OR o.payload <> $4::bytea) AND NOT ({edited o});
 
 -- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
@@ -162,6 +186,20 @@ WHERE state NOT IN ('processed', 'canceled');
 -- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
 -- name: relabel_record
 UPDATE inbox_stored SET message_id = $2::text, metadata = $3::text, last_error = $4::text WHERE seq = $1::bigint;
+
+-- Deletes a stored message. The caller runs lock_record first.
+--
+-- Arguments: $1 sequence number.
+-- name: delete_record
+DELETE FROM inbox_stored WHERE seq = $1::bigint;
+
+-- Gives a stored message another ID or digest. The caller runs lock_record first.
+--
+-- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6 digest.
+-- name: move_record
+UPDATE inbox_stored
+SET message_id = $2::text, idempotency_key = $3::text, metadata = $4::text, last_error = $5::text, digest = $6::bigint
+WHERE seq = $1::bigint;
 
 -- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
 -- also in a function or a trigger. Without a row, the number of writes is unknown.

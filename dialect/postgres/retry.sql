@@ -27,12 +27,13 @@
 --   $12  content type or NULL
 --   $13  source or NULL
 --   $14  occurrence time in microseconds since the Unix epoch, or NULL
+--   $15  digest or NULL
 -- name: postpone
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
-                          ordering_key, due_at, content_type, source, occurred_at)
+                          ordering_key, due_at, content_type, source, occurred_at, digest)
 VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::int, $8::text, $9::text,
         $10::text, now() + $11::bigint * interval '1 microsecond', $12::text, $13::text,
-        timestamptz 'epoch' + $14::bigint * interval '1 microsecond')
+        timestamptz 'epoch' + $14::bigint * interval '1 microsecond', $15::bigint)
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
@@ -151,9 +152,10 @@ WHERE consumer = $1::text AND message_id = $2::text AND left(ordering_key, lengt
 --   $6  tenant
 --   $7  idempotency key or NULL
 --   $8  ordering key
+--   $9  digest or NULL
 -- name: behind
-INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key)
-VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text)
+INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, digest)
+VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text, $9::bigint)
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
@@ -217,7 +219,8 @@ ORDER BY o.seq
   AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
   AND ($5::bigint = 0 OR {last_failed} <= now() - $5::bigint * interval '1 microsecond')
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id
-                    AND (m.state = 'p' OR m.state = 'a' AND {is_retry_queue o.consumer}) OFFSET 0)) IS TRUE
+                    AND (m.state = 'p' OR m.state = 'a' AND {is_retry_queue o.consumer})
+                    AND (NOT {is_retry_queue o.consumer} OR {same_message o}) OFFSET 0)) IS TRUE
 
 -- Makes retrying messages due immediately and returns the queue name of each. Messages that are
 -- running or already due are not changed.

@@ -15,13 +15,15 @@
 (SELECT c.seq FROM inbox_stored AS c WHERE c.consumer = {other_queue s.consumer} AND c.message_id = s.message_id)
 
 -- name: lock_records
-SELECT seq, consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored AS o
+SELECT seq, consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
+FROM inbox_stored AS o
 WHERE {listed ?1} AND ?2 IS NOT NULL AND (state <> 'leased' OR lease_until < {now});
 
 -- name: find_records
 SELECT s.seq, {of_inbox_row state},
        iif(g.value ->> 'keyed', (SELECT m.state FROM inbox_messages AS m
-                                 WHERE m.consumer = {owner s.consumer} AND m.tenant_id = s.tenant_id AND m.idempotency_key = s.idempotency_key), NULL)
+                                 WHERE m.consumer = {owner s.consumer} AND m.tenant_id = s.tenant_id AND m.idempotency_key = s.idempotency_key), NULL),
+       {copy} IS NOT NULL
 FROM {records};
 
 -- name: begin_records
@@ -36,13 +38,10 @@ RETURNING consumer, message_id;
 DELETE FROM inbox_messages INDEXED BY inbox_messages_age
 WHERE (recorded_at, rowid) IN (SELECT {of_inbox_row recorded_at}, {of_inbox_row rowid} FROM {records});
 
--- name: unpostpone_records
-DELETE FROM inbox_stored AS o WHERE {seq o} IN (SELECT {copy} FROM {records});
-
 -- name: bury_records
 UPDATE inbox_stored AS o
 SET consumer = {owner o.consumer}, state = 'dead', metadata = coalesce(g.value ->> 'metadata', o.metadata), last_error = coalesce(nullif(o.last_error, ''), ?2),
-    due_at = {now}, finished_at = {now}, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    must_run = 1, due_at = {now}, finished_at = {now}, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 FROM {elements ?1} AS g
 WHERE {seq o} = g.value ->> 'seq';

@@ -10,11 +10,13 @@
 --   ?3  topic
 --   ?4  error text
 --   ?5  increment: 1, or 0 if the delivery is already counted or must not count
+--   ?6  whether the handler has failed, which sets must_run
 -- name: fail
-INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error)
-VALUES (?1, ?2, ?3, max(1, ?5), ?4)
+INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error, must_run)
+VALUES (?1, ?2, ?3, max(1, ?5), ?4, ?6)
 ON CONFLICT (consumer, message_id) DO UPDATE
-SET topic = excluded.topic, attempts = f.attempts + ?5, last_error = excluded.last_error, last_failed_at = excluded.last_failed_at
+SET topic = excluded.topic, attempts = f.attempts + ?5, last_error = excluded.last_error, last_failed_at = excluded.last_failed_at,
+    must_run = f.must_run OR excluded.must_run
 RETURNING attempts;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
@@ -45,7 +47,8 @@ SELECT attempts FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 -- name: forget
 DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
--- Returns the failure records of messages that are not processed, most recent failure first.
+-- Returns the failure records of messages that are not processed, most recent failure first. A record
+-- under a processed ID is returned if it belongs to a different message in the retry queue.
 --
 -- Columns: consumer, message ID, topic, number of failed deliveries, last error, time of the first
 -- failure and time of the last failure. Times are microseconds since the Unix epoch.
@@ -69,7 +72,9 @@ ORDER BY last_failed_at DESC, attempts DESC, place DESC LIMIT ?5;
 
 -- part: failing
 (?1 = '' OR +f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0) AND f.last_failed_at <= {now} - ?4
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p'
+                    AND NOT EXISTS (SELECT 1 FROM inbox_stored AS o
+                                    WHERE o.consumer = {retry_queue m.consumer} AND o.message_id = m.message_id AND NOT ({same_message o})))
 
 -- Deletes a message's inbox row, so that later deliveries are not treated as duplicates. Usually
 -- the begin statement inserted that row earlier in the same transaction.
@@ -91,6 +96,11 @@ DELETE FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 --   ?7  number of failed deliveries
 --   ?8  tenant
 --   ?9  idempotency key or NULL
+--   ?10 digest or NULL
+--   ?11 ordering key or NULL
+--   ?12 content type or NULL
+--   ?13 source or NULL
+--   ?14 occurrence time in microseconds since the Unix epoch, or NULL
 --
 -- In the same transaction, the caller first inserts and deletes the message's inbox row (begin and
 -- unstage). This proves that the message is neither processed nor being handled, and blocks other
@@ -98,12 +108,13 @@ DELETE FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 -- or left over from a message whose inbox row was purged.
 -- name: bury
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
-                          idempotency_key, finished_at)
-VALUES (?1, ?2, 'dead', ?3, ?4, ?5, ?6, ?7, ?8, ?9, CAST(unixepoch('subsec') * 1000000 AS INTEGER))
+                          idempotency_key, finished_at, must_run, digest, ordering_key, content_type, source, occurred_at)
+VALUES (?1, ?2, 'dead', ?3, ?4, ?5, ?6, ?7, ?8, ?9, CAST(unixepoch('subsec') * 1000000 AS INTEGER), 1, ?10, ?11, ?12, ?13, ?14)
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata = excluded.metadata, last_error = excluded.last_error,
     rejections = excluded.rejections, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
-    ordering_key = NULL, content_type = NULL, source = NULL, occurred_at = NULL, finished_at = excluded.finished_at,
+    ordering_key = excluded.ordering_key, content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
+    finished_at = excluded.finished_at, must_run = 1, digest = excluded.digest,
     erased_at = NULL, stripped = 0, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL;
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
@@ -112,9 +123,9 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
 WITH RECURSIVE {queues}
 SELECT name FROM queues WHERE name IS NOT NULL;
 
--- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
--- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
--- handled.
+-- Returns one page of dead messages in sequence order. A dead message is omitted if a later delivery
+-- of it was processed, was accepted or is being handled. The inbox row of a different message with its
+-- ID does not hide it.
 --
 -- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
 -- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
@@ -146,7 +157,7 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 
 -- part: dead_page
 o.state = 'dead' AND o.seq > ?5 AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0) AND o.finished_at <= {now} - ?4
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o})
 ORDER BY o.seq LIMIT ?6
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
@@ -157,8 +168,8 @@ ORDER BY o.seq LIMIT ?6
 --   ?1  JSON array of sequence numbers
 --   ?2  lock wait timeout (ignored, but must not be NULL)
 -- name: replay_ledger
-INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
-SELECT 'a', o.consumer, o.message_id, o.tenant_id, o.idempotency_key FROM inbox_stored AS o
+INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
+SELECT 'a', o.consumer, o.message_id, o.tenant_id, o.idempotency_key, o.digest FROM inbox_stored AS o
 WHERE {listed ?1} AND ?2 IS NOT NULL AND o.state = 'dead'
 ORDER BY +o.consumer, +o.message_id
 ON CONFLICT DO NOTHING;

@@ -37,7 +37,7 @@ RETURNING message_id;
 -- Arguments: ?1 sequence number, ?2 lease token, ?3 error text, ?4 number of failed deliveries.
 -- name: fence_bury
 UPDATE inbox_stored
-SET state = 'dead', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
+SET state = 'dead', must_run = 1, finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
     lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'

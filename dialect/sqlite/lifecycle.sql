@@ -8,6 +8,16 @@
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
+-- Returns a stored message without locking it.
+--
+-- Columns: those of lock_record, the payload, and the due time in microseconds since the Unix epoch.
+--
+-- Arguments: ?1 sequence number.
+-- name: read_record
+SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0),
+       payload, due_at
+FROM inbox_stored WHERE seq = ?1;
+
 -- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
 -- library skips the retry. Another delivery may have taken over and made the message dead. It may also
 -- have processed the message, and a purge may then have deleted both the retry and the deduplication
@@ -22,13 +32,14 @@ SELECT 1 FROM inbox_stored WHERE seq = ?3 AND lease_token = ?4 AND message_id = 
 -- holds the database's write lock.
 --
 -- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
--- error and number of failed deliveries.
+-- error, number of failed deliveries and digest (0 if none).
 --
 -- Arguments:
 --   ?1  sequence number
 --   ?2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
-SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
+SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
+FROM inbox_stored
 WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_until < {now}));
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
@@ -44,14 +55,25 @@ WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_
 --   ?7  error text
 --   ?8  number of failed deliveries
 --   ?9  delay until the message is due, in microseconds
+--   ?10 digest or NULL
 -- name: update_record
 UPDATE inbox_stored
 SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = ?6, last_error = ?7, rejections = ?8, due_at = {now} + ?9,
     finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+    digest = ?10, must_run = must_run OR ?3 = 'dead',
     expired_leases = CASE WHEN ?3 <> 'dead' THEN expired_leases END,
     first_expired_at = CASE WHEN ?3 <> 'dead' THEN first_expired_at END,
     last_expired_at = CASE WHEN ?3 <> 'dead' THEN last_expired_at END
 WHERE seq = ?1;
+
+-- Sets must_run in a stored message's row, if the argument or the message's failure record says so.
+--
+-- Arguments: ?1 queue name, ?2 message ID, ?3 the lease token that the row must have, or '' for any,
+-- ?4 whether the message is known to need the flag.
+-- name: set_must_run
+UPDATE inbox_stored SET must_run = 1
+WHERE consumer = ?1 AND message_id = ?2 AND NOT must_run AND (?3 = '' OR lease_token = ?3)
+  AND (?4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner ?1} AND f.message_id = ?2));
 
 -- Moves a dead message to the end of the queue ?1 and makes it due immediately, with its attempt
 -- counts reset. Nothing changes if that queue already has a row with the message ID. The caller
@@ -100,7 +122,8 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
     UNION ALL
     SELECT * FROM (SELECT o.topic, 1 FROM inbox_stored AS o
                    WHERE {1} AND o.state = 'dead' AND o.topic <> '' AND {from_broker o}
-                     AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?2)
+                     AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o})
+                   LIMIT ?2)
 ) GROUP BY topic ORDER BY topic
 
 -- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
@@ -119,9 +142,10 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
 --   ?7  idempotency key or NULL
 --   ?8  true if the idempotency key was computed after the application's middlewares ran, false if
 --       it is provisional
+--   ?9  digest or NULL
 -- name: replace_message
 UPDATE inbox_stored AS o
-SET topic = ?3, payload = ?4, metadata = ?5, tenant_id = ?6, idempotency_key = ?7
+SET topic = ?3, payload = ?4, metadata = ?5, tenant_id = ?6, idempotency_key = ?7, digest = ?9
 WHERE o.consumer = ?1 AND o.message_id = ?2 AND (?8 OR o.payload <> ?4) AND NOT ({edited o});
 
 -- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
@@ -144,6 +168,20 @@ SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND m
 -- Arguments: ?1 sequence number, ?2 message ID, ?3 metadata, ?4 error text or NULL.
 -- name: relabel_record
 UPDATE inbox_stored SET message_id = ?2, metadata = ?3, last_error = ?4 WHERE seq = ?1;
+
+-- Deletes a stored message. The caller runs lock_record first.
+--
+-- Arguments: ?1 sequence number.
+-- name: delete_record
+DELETE FROM inbox_stored WHERE seq = ?1;
+
+-- Gives a stored message another ID or digest. The caller runs lock_record first.
+--
+-- Arguments: ?1 sequence number, ?2 message ID, ?3 idempotency key or NULL, ?4 metadata, ?5 error text, ?6 digest.
+-- name: move_record
+UPDATE inbox_stored
+SET message_id = ?2, idempotency_key = ?3, metadata = ?4, last_error = ?5, digest = ?6
+WHERE seq = ?1;
 
 -- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
 -- also in a function or a trigger. Without a row, the number of writes is unknown.

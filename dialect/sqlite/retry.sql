@@ -27,10 +27,11 @@
 --   ?12  content type or NULL
 --   ?13  source or NULL
 --   ?14  occurrence time in microseconds since the Unix epoch, or NULL
+--   ?15  digest or NULL
 -- name: postpone
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
-                          ordering_key, due_at, content_type, source, occurred_at)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?11, ?12, ?13, ?14)
+                          ordering_key, due_at, content_type, source, occurred_at, digest)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?11, ?12, ?13, ?14, ?15)
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
@@ -144,9 +145,10 @@ WHERE consumer = ?1 AND message_id = ?2 AND substr(ordering_key, 1, length(?3)) 
 --   ?6  tenant
 --   ?7  idempotency key or NULL
 --   ?8  ordering key
+--   ?9  digest or NULL
 -- name: behind
-INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, due_at)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, CAST(unixepoch('subsec') * 1000000 AS INTEGER))
+INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, due_at, digest)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, CAST(unixepoch('subsec') * 1000000 AS INTEGER), ?9)
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
@@ -207,7 +209,7 @@ o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_
 -- part: waiting_page
 o.seq > ?6 AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0) AND (?5 = 0 OR {last_failed} <= {now} - ?5)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
-                    AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
+                    AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer) AND (o.own = o.consumer OR {same_message o}))
 ORDER BY o.seq LIMIT ?7
 
 -- Makes retrying messages due immediately and returns the queue name of each. Messages that are
