@@ -144,6 +144,8 @@ func Stored(t *testing.T, h StoredHarness) {
 		}
 	}
 
+	t.Run("B1_KnownIDs", func(t *testing.T) { knownIDsOfAccept(t, h) })
+
 	if h.Impatient != nil {
 		t.Run("B1_WaitForAnOpenAcceptIsBounded", func(t *testing.T) {
 			waitForAnOpenAcceptIsBounded(t, newStoredBench(t, h.Impatient, h.Features))
