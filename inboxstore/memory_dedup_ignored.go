@@ -54,10 +54,10 @@ func (d *memoryDedup) history(key inbox.Key) delivery.History {
 	id := messageIdentityOf(key)
 	var entries []historyEntry
 	if count := d.records.failures[id]; count != nil {
-		entries = append(entries, historyEntry{state: failureCounted, mustRun: true})
+		entries = append(entries, historyEntry{state: failureCounted, mustRun: count.mustRun})
 	}
 	if retry := d.records.retrying[id]; retry != nil {
-		entries = append(entries, historyEntry{state: storedPending, key: retry.key, mustRun: retry.lastError.Valid})
+		entries = append(entries, historyEntry{state: storedPending, key: retry.key, mustRun: retry.mustRun})
 	}
 	if dead := d.records.dead[id]; dead != nil {
 		entries = append(entries, historyEntry{state: storedDead, key: dead.key, mustRun: true})
