@@ -291,7 +291,7 @@ func (q *memoryQueue) takeIDFromDead(ctx context.Context, slot *memorySlot) erro
 		defer q.mu.Unlock()
 
 		if q.records.dead[id] != nil { // an operator may have discarded it
-			delete(q.records.dead, id)
+			q.records.moveDeadToReusedID(id)
 		}
 	})
 }

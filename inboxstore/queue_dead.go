@@ -175,16 +175,16 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 		return deadID{compensated: compensated, first: compareWithCompensated(compensated, key)}, err
 	}
 
-	row, err := s.lockDead(ctx, key)
+	row, err := s.readDead(ctx, key)
 	if err != nil {
 		return deadID{}, err
 	}
 
 	var match knownid.Match
 	if row != nil {
-		match = knownid.Compare(knownid.Earlier{Key: row.key, Dead: true}, key)
+		match = knownid.Compare(knownid.Earlier{Key: row.asCopy().KeyWithDigest(), Dead: true}, key)
 	}
-	if match.Verdict == knownid.BesideDead && s.moveDeadToReusedID != nil {
+	if match.Verdict == knownid.BesideDead {
 		if err := s.moveDeadToReusedID(ctx, row.seq); err != nil {
 			return deadID{}, err
 		}
@@ -193,12 +193,10 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 	return deadID{first: match}, s.deleteAccepted(ctx, key.Consumer, key.MessageID)
 }
 
-// lockDead locks and returns the dead row with the ID of key. It returns nil if an operator has discarded that row
-// since the append.
-func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error) {
+// readDead returns the dead row with the ID of key, or nil if an operator has discarded it since the append.
+func (s *sqlQueue) readDead(ctx context.Context, key inbox.Key) (*record, error) {
 	var seq int64
-	var payload []byte
-	found, err := s.db.Row(ctx, "find_unprocessed", []any{key.Consumer, key.MessageID}, &seq, new(string), &payload, new(string))
+	found, err := s.db.Row(ctx, "find_record", []any{key.Consumer, key.MessageID}, &seq, new(string))
 	if err != nil {
 		return nil, err
 	}
@@ -206,18 +204,7 @@ func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error)
 		return nil, nil
 	}
 
-	row, err := s.intakes.lockUnleased(ctx, seq)
-	if err != nil {
-		return nil, err
-	}
-	if row == nil {
-		return nil, nil
-	}
-
-	if row.key.Digest == 0 && !row.origin.Edited { // an earlier release has stored the row
-		row.key.Digest = knownid.Digest(key.MessageID, payload, row.message.Metadata)
-	}
-	return row, nil
+	return readRecord(ctx, s.db, seq)
 }
 
 // deleteAccepted deletes a message's inbox row, and its row in the consumer's own queue.
