@@ -326,6 +326,11 @@ func (q intakeQueue) finishSkipped(ctx context.Context, m *intakeMessage, r outb
 
 	skip.Unverified = q.mayBeDifferent(m.envelope.Message, original, from, match)
 
+	// The intake's row has a digest, which must not outlive an erasure.
+	if match.Earlier.Erased {
+		return q.deleteNewIntakeRow(ctx)
+	}
+
 	// If the original is processed, it cannot become dead and free its ID and key again, so the intake's row can stay.
 	// That does not hold if m has another idempotency key, which the target has not recorded.
 	key := m.envelope.IdempotencyKey

@@ -50,6 +50,9 @@ func newConflictLetter(consumer string, e outboxstore.Envelope, cause error) con
 			ConflictsWith: msg.UUID,
 			Digest:        key.Digest,
 			OrderingKey:   e.OrderingKey,
+			ContentType:   e.ContentType,
+			Source:        e.Source,
+			OccurredAt:    e.OccurredAt,
 			NoHook:        true,
 		},
 	}

@@ -267,6 +267,22 @@ func TestB18_EachMessageOfADeliveryRunsItsDeadHook(t *testing.T) {
 	require.Equal(t, []string{"1a", "1b"}, p.started())
 }
 
+func TestB18_RedeliveryOfAnErasedMessageLeavesNoDigest(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		p := newShop(s)
+		p.intake("billing", router.SubscriberConfig{}, nil)
+		p.fail(errDeclined, "billing", order("1", "", ""))
+		_, err := s.inbox.Erase(t.Context(), inboxstore.Erasure{MessageID: "1"})
+		require.NoError(t, err)
+
+		require.NoError(t, p.Deliver("billing", order("1", "", ""), withPayload(order("1", "", ""), "other")))
+
+		require.Empty(t, p.started())
+		require.Empty(t, p.Dead())
+		require.Zero(t, s.count("inbox_messages WHERE digest IS NOT NULL"))
+	})
+}
+
 func TestB18_RedeliveryOfAnErasedDeadMessageLeavesItsKeyFree(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		p := newShop(s)
