@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -188,15 +189,73 @@ func TestF4_ReplicasWithTwoExpressionsSendEachTickOnce(t *testing.T) {
 	})
 }
 
-func TestF4_ServicesWithTheSameTicksAreWarned(t *testing.T) {
+func TestF4_ServicesWithOneScheduleNameSendTheirOwnTicks(t *testing.T) {
+	differences := map[string]func(*recurringReplicas, *router.Recurring){
+		"payload":    func(_ *recurringReplicas, job *router.Recurring) { job.Payload = []byte("shipping") },
+		"metadata":   func(_ *recurringReplicas, job *router.Recurring) { job.Metadata = message.Metadata{"for": "shipping"} },
+		"NewService": func(r *recurringReplicas, _ *router.Recurring) { r.newService = true },
+	}
+
+	for name, change := range differences {
+		t.Run(name, func(t *testing.T) {
+			onSQL(t, func(t *testing.T, s stores) {
+				d := recurringDeployments{newRecurringReplicas(t, s), s}
+				d.accepted = []string{"shared_outbox_unfiltered"}
+				billing := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs", CatchUp: 1}
+				shipping := billing
+				runBoth := func() int {
+					d.newService = false
+					sent := d.run("billing", billing, d.current("billing/job"))
+					change(d.recurringReplicas, &shipping)
+					return sent + d.run("shipping", shipping, d.current("shipping/job"))
+				}
+				require.Zero(t, runBoth())
+
+				d.outage()
+
+				require.Equal(t, 2, runBoth())
+				ids := d.broker.IDs()
+				require.NotEqual(t, ids[0], ids[1])
+			})
+		})
+	}
+}
+
+// An earlier release stored no hash of the metadata. It has sent the first tick, under an ID without the service.
+func TestF4_UpgradeRepeatsNoTick(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		d := recurringDeployments{newRecurringReplicas(t, s), s}
+		job := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs", CatchUp: 1, Metadata: message.Metadata{"kind": "report"}}
+		d.run("", job, d.current("job"))
+		d.outage()
+		require.Equal(t, 1, d.run("", job, d.current("job")))
+		outboxExec(t, s.db, "UPDATE outbox_messages_schedules SET name = 'shop/job'")
+		outboxExec(t, s.db, "UPDATE outbox_messages_recurring SET name = 'shop/job', metadata_hash = NULL")
+
+		require.Zero(t, d.run("store", job, d.current("store/job")), "an upgrade with a new service name")
+		d.outage()
+		require.Equal(t, 1, d.run("store", job, d.current("store/job")))
+		require.Zero(t, d.run("shop", job, d.has("outbox_messages_recurring", "name = 'shop/job' AND metadata_hash IS NOT NULL")))
+	})
+}
+
+// Both names run during a rolling deployment, and have different expressions.
+func TestF4_RenamedServiceSendsASharedTickOnce(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
-		for _, service := range []string{"billing", "shipping"} {
-			r.start(service, router.Recurring{Name: "job", Cron: "@hourly", Topic: "jobs", CatchUp: 1, Payload: []byte(service)})
-		}
-		time.Sleep(150 * time.Minute)
-		require.Equal(t, "01:00 02:00", r.times("15:04"))
-		require.Equal(t, 2, r.log.Count("info", "recurring_tick_conflict"), r.log)
+		old := router.Recurring{Name: "job", Cron: "0,20 * * * *", Topic: "jobs", CatchUp: 1}
+		changed := old
+		changed.Cron = "0,30 * * * *"
+		topicPause(t, s, "jobs") // keeps the rows in the outbox
+		r.start("shop", old)
+		time.Sleep(time.Minute)
+		r.start("store", changed)
+
+		time.Sleep(70 * time.Minute)
+		topicResume(t, s, "jobs")
+		time.Sleep(time.Minute)
+
+		require.Equal(t, "00:20 00:30 01:00", r.times("15:04"))
 	})
 }
 

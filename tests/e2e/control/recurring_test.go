@@ -22,11 +22,12 @@ import (
 // recurringReplicas starts routers that publish to one broker. They delete published rows, so the
 // outbox cannot hide a tick that is appended twice.
 type recurringReplicas struct {
-	accepted []string // warnings
-	t        *testing.T
-	outbox   router.Outbox
-	broker   fake.Publisher
-	log      *testlog.Logger
+	accepted   []string // warnings
+	newService bool
+	t          *testing.T
+	outbox     router.Outbox
+	broker     fake.Publisher
+	log        *testlog.Logger
 }
 
 func newRecurringReplicas(t *testing.T, s stores) *recurringReplicas {
@@ -35,7 +36,7 @@ func newRecurringReplicas(t *testing.T, s stores) *recurringReplicas {
 
 func (r *recurringReplicas) start(service string, schedules ...router.Recurring) (stop func()) {
 	replica, err := router.New(router.Config{
-		Outbox: r.outbox, Publisher: &r.broker, Service: service, Recurring: schedules, AcceptWarnings: r.accepted,
+		Outbox: r.outbox, Publisher: &r.broker, Service: service, NewService: r.newService, Recurring: schedules, AcceptWarnings: r.accepted,
 		Forwarder: outboxstore.ForwarderConfig{DeleteForwarded: true, Poll: time.Hour},
 	}, r.log)
 	require.NoError(r.t, err)
@@ -193,13 +194,16 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 
 func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
+		imitation := message.NewMessage("d3f91012-f0f5-85b2-8a09-0ca616dc30de", []byte("other")) // has the ID of the second tick
+		imitation.Metadata.Set("watermill-inbox-tick", "2000-01-01T00:02:00Z")
+
 		r := newRecurringReplicas(t, s)
 		schedule := router.Recurring{Name: "job", Cron: "* * * * *", Topic: "jobs", CatchUp: 3}
 		topicPause(t, s, "jobs") // keeps the rows in the outbox
 		r.runFor(time.Second, schedule)
-		stop := r.start("shipping", router.Recurring{Name: "job", Cron: "2 * * * *", Topic: "jobs", CatchUp: 1, Payload: []byte("other")})
+		_, err := s.outbox.(*outboxstore.Memory).AppendOwn(t.Context(), outboxstore.Envelope{Topic: "jobs", Message: imitation})
+		require.NoError(t, err)
 		time.Sleep(210 * time.Second)
-		stop()
 		r.runFor(time.Second, schedule)
 		topicResume(t, s, "jobs")
 
