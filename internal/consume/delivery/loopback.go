@@ -93,8 +93,8 @@ func CheckReturned(next message.HandlerFunc) message.HandlerFunc {
 // ownKeys returns the keys of the messages that the run of ctx handles. The other messages of a shared transaction have
 // their own runs.
 func (d *Delivery) ownKeys(ctx context.Context) []inbox.Key {
-	if handling := HandlingIn(ctx); handling.isBatch(ctx) {
-		return handling.Keys()
+	if batch := batchIn(ctx); batch != nil {
+		return batch.Keys()
 	}
 
 	keys := d.heldKeys()

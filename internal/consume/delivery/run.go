@@ -20,29 +20,36 @@ func runningIn(ctx context.Context) *Delivery {
 }
 
 // SentByRun returns the record of the messages that the run of ctx has published, or nil if ctx belongs to no run.
+//
+// It also returns nil in a batch of several messages, whose transaction then has the record. A batch handler sends with
+// the contexts of several deliveries, and its returned messages belong to none of them. If two of its messages cause a
+// conflict only together, each succeeds when it runs alone.
 func SentByRun(ctx context.Context) *knownid.Sent {
-	if d := runningIn(ctx); d != nil {
-		return &d.effects.sent
+	d := runningIn(ctx)
+	if d == nil || batchIn(ctx) != nil {
+		return nil
 	}
-	return nil
+	return &d.effects.sent
 }
 
 // RecordConflict records a refusal, because a store has rejected a message that was sent with ctx; see
 // [Delivery.RecordRefusal]. It does not fail the run, so a handler can tolerate the error.
 func RecordConflict(ctx context.Context) {
-	handling := HandlingIn(ctx)
-
 	// A dead hook that has failed must run again. The context of a batch does not tell which message is at fault. If
 	// the batch fails, that message runs alone, and its conflict is recorded then.
-	if handling.Mode == InDeadHook || handling.isBatch(ctx) {
+	if HandlingIn(ctx).Mode == InDeadHook || batchIn(ctx) != nil {
 		return
 	}
 
 	FromContext(ctx).RecordRefusal()
 }
 
-// isBatch reports whether h, the result of [HandlingIn] for ctx, describes a batch of several messages. No other run
-// with the mode InTransaction has a Handling in its context.
-func (h *Handling) isBatch(ctx context.Context) bool {
-	return h.Mode == InTransaction && ctx.Value(handlingKey{}) == any(h)
+// batchIn returns the run of ctx if it handles a batch of several messages, and otherwise nil. No other run with the
+// mode InTransaction has a Handling in its context.
+func batchIn(ctx context.Context) *Handling {
+	h, _ := ctx.Value(handlingKey{}).(*Handling)
+	if h == nil || h.Mode != InTransaction || FromContext(h) != FromContext(ctx) {
+		return nil
+	}
+	return h
 }

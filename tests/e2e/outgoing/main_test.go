@@ -149,7 +149,7 @@ func (s *service) dead() map[string]string {
 
 	errs := map[string]string{}
 	for _, row := range rows {
-		errs[row.MessageID] = row.LastError
+		errs[row.Envelope.Message.UUID] = row.LastError
 	}
 	return errs
 }
