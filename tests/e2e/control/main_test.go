@@ -23,6 +23,7 @@ func TestMain(m *testing.M) { databases.Main(m) }
 var tables = []string{
 	"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema_pauses", "inbox_schema_activity",
 	"inbox_schema_attempts", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers", "inbox_stored_overruns",
+	"inbox_schema_consumers",
 }
 
 // stores is an empty inbox and outbox in one database. A test that needs more methods than the

@@ -58,6 +58,7 @@ var (
 var tables = []string{
 	"inbox_messages", "inbox_stored", "inbox_failures", "inbox_schema_attempts", "inbox_schema_activity", "inbox_schema_pauses",
 	"outbox_messages", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers", "inbox_stored_overruns",
+	"inbox_schema_consumers",
 }
 
 func migrated(t *testing.T, db *sql.DB, d dialect.Dialect) *sql.DB {
