@@ -5,7 +5,7 @@
 c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclass('inbox_failures'),
                 to_regclass('outbox_messages'), to_regclass('inbox_schema'),
                 to_regclass('inbox_schema_pauses'), to_regclass('inbox_schema_activity'), to_regclass('inbox_schema_attempts'),
-                to_regclass('inbox_schema_routers'), to_regclass('inbox_schema_consumers'), to_regclass('inbox_stored_overruns'), to_regclass('inbox_schema_consumers'),
+                to_regclass('inbox_schema_routers'), to_regclass('inbox_stored_overruns'), to_regclass('inbox_schema_consumers'),
                 to_regclass('outbox_messages_schedules'), to_regclass('outbox_messages_recurring'),
                 to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'));
 

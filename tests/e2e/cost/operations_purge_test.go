@@ -2,6 +2,7 @@ package cost_test
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -15,7 +16,7 @@ const day = 24 * time.Hour
 var retention = purge.Retention{Processed: 7 * day, Stored: day, Forwarded: day, Dead: 30 * day}
 
 // purgeOperations purge a few expired messages to the end of the series, beside many others.
-var purgeOperations = []operation{
+var purgeOperations = slices.Concat(registryOperations, []operation{
 	{"purge", func(ctx context.Context, f *fixture) {
 		f.grow(garbage, f.filled[idPrefix(garbage[0], subject)]+1, subject)
 		equal(true, purgeLag(ctx, f) > day)
@@ -23,7 +24,7 @@ var purgeOperations = []operation{
 		}
 		equal(0, purgeLag(ctx, f))
 	}},
-}
+})
 
 // purgeSeries purges half of the expired messages, and measures the next chunk. size is the number
 // of each kind.

@@ -51,6 +51,7 @@ var limits = map[string][]int{
 	"dead.sql failures":                {1000},
 	"find.sql find_reused":             {1000},
 	"purge.sql oldest_inbox":           {1000},
+	"purge.sql oldest_stored_of":       {1000},
 	"console.sql inbox_overview":       {1001},
 	"console.sql outbox_overview":      {1001},
 	"console.sql inbox_open":           {consoleLimit},

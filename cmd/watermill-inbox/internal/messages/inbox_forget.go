@@ -51,6 +51,9 @@ The command fails while the consumer is live and not paused, or has a pause with
 consumer counts as live for up to 25 seconds. The command waits for a new pause to take effect, and
 up to a minute for running handlers. After an error, run it again before you rewind the broker.
 
+The command also deletes the consumer's registration, so the retention of a retired consumer no
+longer delays the routers' purge.
+
 If the database has no message for the name, the command warns, suggests similar names, and exits
 with code 0.`,
 		Example: cli.Examples("inbox forget shop/timeline", "Forget the processed messages of a stopped consumer"),

@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -29,14 +30,18 @@ type purgeKind struct {
 	flag, noun string      // the flag's name, and the words for these rows in the help and the prompt
 	warning    string      // consequence of deleting these rows, as a sentence without a period
 	age        *config.Age // the flag's value, which purgeCommand allocates; zero retains the rows
+
+	// checkAge warns before the prompt if the database speaks against the age. It may be nil.
+	checkAge func(ctx context.Context, app *cli.App, db *database.DB, age time.Duration)
 }
 
 func inboxPurgeCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "purge", Short: "Delete old processed and dead messages", Args: cli.NoArgs}
 	processed := &purgeKind{
-		flag:    "processed",
-		noun:    "deduplication records of processed messages",
-		warning: "If a message is redelivered after its deduplication record is deleted, it is handled again",
+		flag:     "processed",
+		noun:     "deduplication records of processed messages",
+		warning:  "If a message is redelivered after its deduplication record is deleted, it is handled again",
+		checkAge: warnOfLongerRetention,
 	}
 	stored := &purgeKind{flag: "stored", noun: "stored copies of processed messages"}
 	dead := &purgeKind{flag: "dead", noun: "dead messages and failure records"}
@@ -50,6 +55,20 @@ func inboxPurgeCommand(app *cli.App) *cobra.Command {
 		}
 		return db.Inbox.Purge(ctx, retention, database.PurgeChunk)
 	})
+}
+
+// warnOfLongerRetention warns if a router has registered that it needs its deduplication records for longer than age.
+// Unlike a router's purge, the command applies the operator's age to every consumer.
+func warnOfLongerRetention(ctx context.Context, app *cli.App, db *database.DB, age time.Duration) {
+	longest, err := registry.NewTable(db.Inbox.UnitOfWork()).Longest(ctx)
+	if err != nil {
+		app.Notef("WARNING: could not check the retention of the registered consumers: %v", err)
+		return
+	}
+
+	if longest.Outlasts(age) {
+		app.Notef("WARNING: consumer %q has a longer Retention.Processed than --processed. Its records are deleted too.", longest.Consumer)
+	}
 }
 
 func outboxPurgeCommand(app *cli.App) *cobra.Command {
@@ -109,6 +128,12 @@ func purgeCommand(
 		warnAboutFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			for _, kind := range kinds {
+				if *kind.age > 0 && kind.checkAge != nil {
+					kind.checkAge(ctx, app, db, time.Duration(*kind.age))
+				}
+			}
+
 			// Confirm adds the final period, so each warning starts with the period of the preceding sentence.
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err

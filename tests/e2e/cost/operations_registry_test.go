@@ -1,0 +1,34 @@
+package cost_test
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
+)
+
+// registryOperations are those of a router that registers its consumers, and purges only their dead messages.
+var registryOperations = []operation{
+	{"register consumers", func(ctx context.Context, f *fixture) { // the table has about one row per handler
+		table := registry.NewTable(f.work)
+		router := registry.NewRouter("example.com/shop", "")
+		own := []registry.Registration{router.Registration(subject.consumer, subject.topic, day)}
+
+		equal(true, must(table.Snapshot(ctx)).HasInboxRows[subject.consumer])
+		check(table.Start(ctx, router, own, func([]registry.Registration) bool { return true }))
+		check(table.Renew(ctx, own))
+		equal(day, must(table.Longest(ctx)).Retention)
+		check(table.Forget(ctx, subject.consumer))
+	}},
+	{"purge the dead messages of one consumer", func(ctx context.Context, f *fixture) {
+		scope := &purge.Scope{Consumers: []string{subject.consumer}}
+		keep := inboxstore.Retention{Dead: retention.Dead}
+		backend.Set(&keep, scope)
+
+		must(f.in.Purge(ctx, keep, page))
+		must(storeapi.InboxOf(f.in).SQL().PurgeLag(ctx, purge.Retention{Dead: retention.Dead, DeadScope: scope}))
+	}},
+}
