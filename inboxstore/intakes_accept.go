@@ -118,7 +118,11 @@ func (q intakeQueue) appendOne(ctx context.Context, e outboxstore.Envelope, skip
 		return outboxstore.Result{}, wrap("accept", err)
 	}
 
-	isResend := predecessor != nil && q.isDuplicateInIntake(predecessor.message, predecessor.origin.Intake)
+	isResend, err := q.isResend(ctx, e, predecessor)
+	if err != nil {
+		return outboxstore.Result{}, wrap("accept", err)
+	}
+
 	duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e}
 	switch {
 	case isResend && compensated != nil:
@@ -247,6 +251,38 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 
 	r.message, r.origin = rowformat.Parse(q.opts.Target, id, payload, r.rawMetadata)
 	return &r, nil
+}
+
+// isResend reports whether e duplicates predecessor with the content that the intake has received, which the
+// application's function may have changed. predecessor may be nil.
+func (q intakeQueue) isResend(ctx context.Context, e outboxstore.Envelope, predecessor *record) (bool, error) {
+	if predecessor == nil {
+		return false, nil
+	}
+	if from := predecessor.origin.Intake; from != nil {
+		return q.isDuplicateInIntake(predecessor.message, from), nil
+	}
+
+	// A message that has passed no intake is stored as it was delivered.
+	if predecessor.state != storedDead || q.opts.Intake.Digest == 0 {
+		return false, nil
+	}
+
+	var dead *record
+	err := q.db.WithoutScansThenRestore(func(ctx context.Context) (err error) {
+		dead, err = readRecord(ctx, q.db, predecessor.seq)
+		return err
+	})(ctx)
+	if err != nil {
+		return false, err
+	}
+	if dead == nil { // an operator has discarded it since the lookup
+		return false, nil
+	}
+
+	received := envelopeKey(q.opts.Target, e)
+	received.Digest = q.opts.Intake.Digest
+	return knownid.Judge(knownid.Earlier{Key: dead.asCopy().KeyWithDigest()}, received) == knownid.Duplicate, nil
 }
 
 // isDuplicateInIntake reports whether this intake has received the new message as a duplicate of original, which the

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
@@ -59,13 +58,6 @@ func WithIntake(ctx context.Context, opts IntakeOptions) context.Context {
 func IntakeIn(ctx context.Context) (IntakeOptions, bool) {
 	opts, ok := ctx.Value(intakeKey{}).(IntakeOptions)
 	return opts, ok
-}
-
-// A ReuseReporter applies a consumer's rules for reused message IDs.
-type ReuseReporter interface {
-	// ReportReusedID logs message_id_reused. Unless it is accepted, it returns the error with which the superseded payload
-	// must be stored as a dead letter. Otherwise it returns nil.
-	ReportReusedID(inbox.Key) error
 }
 
 // IntakeStore has the operations of the inbox store that only throttle.Intake calls. They use the transaction of ctx.

@@ -1,7 +1,6 @@
 package throttle
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -108,12 +107,11 @@ func TestB18_RouterStoresADeadMessageWhoseIDIsReused(t *testing.T) {
 
 		require.Equal(t, []string{"second"}, p.charged)
 		require.Equal(t, []string{"first"}, p.deadPayloads())
-		superseded := p.Dead()[0]
-		require.True(t, strings.HasPrefix(superseded.Envelope.Message.UUID, "reused-"))
-		require.Contains(t, superseded.LastError, "message_id_reused")
+		first := p.Dead()[0]
+		require.Contains(t, first.LastError, errDeclined.Error())
 
 		require.Zero(t, p.replayAll(), "a bulk replay skips the row")
-		_, err := p.inbox.ReplayDead(t.Context(), superseded.Seq)
+		_, err := p.inbox.ReplayDead(t.Context(), first.Seq)
 		require.NoError(t, err)
 		require.NoError(t, p.Advance(0))
 		require.Equal(t, []string{"second", "first"}, p.charged)
@@ -196,14 +194,14 @@ func TestB18_ResendReplacesItsDeadMessage(t *testing.T) {
 	})
 }
 
-func TestB18_AcceptedReuseSupersedesADeadMessage(t *testing.T) {
+func TestB18_AcceptedReuseLeavesADeadMessage(t *testing.T) {
 	withAndWithoutAnIntake(t, []string{"message_id_reused"}, func(t *testing.T, p *till) {
 		p.decline(paymentOf("first", ""))
 
 		require.NoError(t, p.Deliver("payments", paymentOf("second", "")))
 
 		require.Equal(t, []string{"second"}, p.charged)
-		require.Empty(t, p.deadPayloads())
+		require.Equal(t, []string{"first"}, p.deadPayloads())
 	})
 }
 
