@@ -145,7 +145,7 @@ var sequences = []struct {
 	},
 }
 
-func knownIDIsADuplicateOrAConflict(t *testing.T, send sender) {
+func sequencesHaveTheirFates(t *testing.T, send sender) {
 	for _, s := range sequences {
 		t.Run(s.name, func(t *testing.T) {
 			var page []outboxstore.Envelope
@@ -229,7 +229,7 @@ func knownIDsOfAppend(t *testing.T, h OutboxHarness) {
 		})
 	}
 
-	run("DuplicateOrConflict", func(t *testing.T, _ *outboxBench, send sender) { knownIDIsADuplicateOrAConflict(t, send) })
+	run("DuplicateOrConflict", func(t *testing.T, _ *outboxBench, send sender) { sequencesHaveTheirFates(t, send) })
 	run("RepeatOfAnUnstoredMessage", func(t *testing.T, _ *outboxBench, send sender) { repeatOfAnUnstoredMessageIsNotDropped(t, send) })
 	run("InheritedTenant", func(t *testing.T, _ *outboxBench, send sender) { inheritedTenantIsNotCompared(t, send) })
 	run("Canceled", func(t *testing.T, b *outboxBench, send sender) {

@@ -27,7 +27,7 @@ func knownIDsOfAccept(t *testing.T, h StoredHarness) {
 		})
 	}
 
-	run("DuplicateOrConflict", func(t *testing.T, _ *storedBench, send sender) { knownIDIsADuplicateOrAConflict(t, send) })
+	run("DuplicateOrConflict", func(t *testing.T, _ *storedBench, send sender) { sequencesHaveTheirFates(t, send) })
 	run("RepeatOfAnUnstoredMessage", func(t *testing.T, _ *storedBench, send sender) { repeatOfAnUnstoredMessageIsNotDropped(t, send) })
 	run("InheritedTenant", func(t *testing.T, _ *storedBench, send sender) { inheritedTenantIsNotCompared(t, send) })
 	run("Canceled", func(t *testing.T, b *storedBench, send sender) {
