@@ -37,10 +37,8 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 				require.Empty(t, claims)
 			}))
 
-			envelopes := []outboxstore.Envelope{{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}}
-			freshIndexes := []int{0}
-			results := make([]outboxstore.Result, len(envelopes))
-			return m.queue.appendFresh(ctx, "billing", envelopes, freshIndexes, []*memoryRow{row}, results)
+			e := outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}
+			return m.queue.appendFresh(ctx, "billing", []*memorySlot{{envelope: e, row: row}})
 		}))
 
 		require.Len(t, <-claims, 1)

@@ -175,7 +175,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 		return deadID{compensated: compensated, first: compareWithCompensated(compensated, key)}, err
 	}
 
-	row, err := s.readDead(ctx, key)
+	row, err := s.lockDead(ctx, key)
 	if err != nil {
 		return deadID{}, err
 	}
@@ -193,14 +193,24 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 	return deadID{first: match}, s.deleteAccepted(ctx, key.Consumer, key.MessageID)
 }
 
-// readDead returns the dead row with the ID of key, or nil if an operator has discarded it since the append.
-func (s *sqlQueue) readDead(ctx context.Context, key inbox.Key) (*record, error) {
+// lockDead locks and returns the dead row with the ID of key. It returns nil if an operator has discarded that row
+// since the append.
+func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error) {
 	var seq int64
 	found, err := s.db.Row(ctx, "find_record", []any{key.Consumer, key.MessageID}, &seq, new(string))
 	if err != nil {
 		return nil, err
 	}
 	if !found {
+		return nil, nil
+	}
+
+	const noLeaseToken = ""
+	locked, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, new(record).lockScanDest()...)
+	if err != nil {
+		return nil, err
+	}
+	if !locked {
 		return nil, nil
 	}
 
