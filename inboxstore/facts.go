@@ -41,6 +41,8 @@ type fact struct {
 	at, finishedAt time.Time        // at is when an inbox row was recorded, a stored row is due, or the message last failed
 	stripped       bool             // the row has no content, and remains only to record a cancellation or an erasure
 	origin         rowformat.Origin // Store sets it only for a row that it has locked
+	digest         int64            // 0 if unknown
+	displaced      bool             // the row is dead or retrying, and a different message has taken its ID
 }
 
 // isFinished reports whether f is a stored row that is processed or canceled. A dead row is not, because it can be
@@ -56,7 +58,7 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 		f := fact{Finding: inbox.Finding{MessageID: messageID}}
 		var at, finished, until, now storage.Time
 		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
-			&at, &finished, &until, &now, &f.Erased, &f.stripped)
+			&at, &finished, &until, &now, &f.Erased, &f.stripped, &f.digest)
 
 		f.at = at.UTC()
 		f.finishedAt = finished.UTC()
@@ -65,6 +67,9 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 		rows = append(rows, f)
 		return err
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	rows.parseQueueNames()
 
@@ -73,7 +78,12 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 		rows[i].Erased = f.Erased && f.LastError == ""
 	}
 
-	return rows, err
+	if err := s.computeMissingDigests(ctx, rows); err != nil {
+		return nil, err
+	}
+
+	rows.markDisplaced()
+	return rows, nil
 }
 
 // parseQueueNames sets the consumer of each row, and recognizes the originals of edited messages. An original is stored
@@ -100,8 +110,10 @@ func (rows facts) applyCanceledAndErased(found []inbox.Finding) []inbox.Finding 
 			continue
 		}
 
+		// An erasure removes the inbox row's digest. If that has one, the erased row was another message with the ID.
 		row := rows[j]
-		found[i].Erased = row.Erased
+		hasDigest := func(f fact) bool { return f.table == tableInbox && f.Consumer == row.Consumer && f.digest != 0 }
+		found[i].Erased = row.Erased && !slices.ContainsFunc(rows, hasDigest)
 
 		// A cancellation can be outdated: the message is canceled, its inbox row is purged, and a redelivery is then
 		// processed. The new inbox row is later than the cancellation, and its finding stands. A finding with a Seq
@@ -121,8 +133,23 @@ func (rows facts) applyCanceledAndErased(found []inbox.Finding) []inbox.Finding 
 }
 
 // findings combines the rows into findings for one consumer, or for all consumers if consumer is
-// empty.
-func (rows facts) findings(consumer string) (found []inbox.Finding) {
+// empty. The findings of displaced messages come last.
+func (rows facts) findings(consumer string) []inbox.Finding {
+	holders := slices.DeleteFunc(slices.Clone(rows), func(f fact) bool { return f.displaced })
+	found := holders.combine(consumer)
+
+	// The other rows belong to a different message, so they say nothing about a displaced one.
+	for _, f := range rows {
+		if f.displaced {
+			found = append(found, facts{f}.combine(consumer)...)
+		}
+	}
+
+	return found
+}
+
+// combine implements findings for rows that hold one message per consumer.
+func (rows facts) combine(consumer string) (found []inbox.Finding) {
 	// What the rows say about the message, by consumer.
 	processed := map[string]bool{}
 	accepted := map[string]bool{}

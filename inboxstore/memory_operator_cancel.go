@@ -259,6 +259,11 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 
 	first := o.dedup.describeOriginal(change.conn, row, key)
 
+	// A different message has the ID under which an "ID#DIGEST" row would run. That row then never could.
+	if first.MessageID != change.id && first.Conflict {
+		return nil
+	}
+
 	// The conflicting row belongs to another message.
 	if first.MessageID != change.id {
 		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
@@ -369,10 +374,12 @@ func (o *memoryOperator) applyChanges() {
 
 // markCanceled cancels a message whose inbox row Accept or reserveRetryKeys has inserted. It removes the message from
 // both queues, and deletes its dead row and failure count. The inbox row then counts as processed, so that duplicates
-// are skipped. The caller holds the lock.
+// are skipped. A different message with the ID stays retrying or dead. The caller holds the lock.
 func (o *memoryOperator) markCanceled(id identity) {
+	o.moveDisplacedDead(id)
+
 	row := o.dedup.rows[id]
-	retry := o.records.retrying[id]
+	retry := o.ownRetry(id)
 	dead := o.records.dead[id]
 
 	// Find must still be able to show the canceled message. Its content and the canceled flag are kept in
@@ -392,12 +399,37 @@ func (o *memoryOperator) markCanceled(id identity) {
 	row.accepted.canceled = true
 	row.lease = nil
 	row.recordedAt = time.Now()
-	o.records.deleteMessage(id)
+
+	delete(o.records.dead, id)
+	delete(o.records.failures, id)
+	if retry != nil {
+		delete(o.records.retrying, id)
+	}
+}
+
+// ownRetry returns the retry with the given identity, or nil if there is none or a different message has its ID. The
+// caller holds the lock.
+func (o *memoryOperator) ownRetry(id identity) *memoryRetry {
+	retry := o.records.retrying[id]
+	row := o.dedup.rows[id]
+	if retry != nil && row != nil && row.lockedBy == nil && !retry.duplicatesInboxRow(row.key) {
+		return nil
+	}
+	return retry
+}
+
+// moveDisplacedDead moves a dead message to its "reused-" ID if a different message has the inbox row with its ID. The
+// caller holds the lock.
+func (o *memoryOperator) moveDisplacedDead(id identity) {
+	dead := o.records.dead[id]
+	if dead != nil && !dead.duplicatesInboxRow(o.dedup.rows[id].key) {
+		o.records.moveDeadToReusedID(id)
+	}
 }
 
 // setDue ends a message's leases and sets its due time, in both queues. The caller holds the lock.
 func (o *memoryOperator) setDue(id identity, due time.Time) {
-	if retry := o.records.retrying[id]; retry != nil {
+	if retry := o.ownRetry(id); retry != nil {
 		retry.due = due
 		retry.leaseToken = ""
 		if due.After(time.Now()) {

@@ -69,14 +69,14 @@ func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
 // deadRows returns copies of the dead messages for which selects returns true, ordered by row number.
 //
 // A dead message has no inbox row, so its ID can be delivered or accepted again. A committed inbox row (one without
-// lockedBy) shows that this has happened. The dead row is then out of date, and deadRows omits it.
+// lockedBy) of a duplicate shows that this has happened. The dead row is then out of date, and deadRows omits it.
 func (o *memoryOperator) deadRows(selects func(*memoryDead) bool) (rows []memoryDead) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	for id, d := range o.records.dead {
 		inboxRow := o.dedup.rows[id]
-		superseded := inboxRow != nil && inboxRow.lockedBy == nil
+		superseded := inboxRow != nil && inboxRow.lockedBy == nil && d.duplicatesInboxRow(inboxRow.key)
 		if superseded || !selects(d) {
 			continue
 		}
@@ -100,7 +100,31 @@ func (m *Memory) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error)
 
 // ReplayAllDead behaves like [Store.ReplayAllDead].
 func (m *Memory) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return replayPage(ctx, filter, m.ListDead, m.ReplayDead)
+	return replayPage(ctx, filter, m.ListDead, m.displacedAmong, m.ReplayDead)
+}
+
+// displacedAmong returns those of the dead rows seqs whose ID a different message has taken.
+func (m *Memory) displacedAmong(_ context.Context, seqs []int64) (map[int64]bool, error) {
+	o := &m.operator
+	isDisplaced := func(d *memoryDead) bool {
+		if !slices.Contains(seqs, d.seq) {
+			return false
+		}
+
+		id := messageIdentityOf(d.key)
+		if inboxRow := o.dedup.rows[id]; inboxRow != nil && inboxRow.lockedBy == nil {
+			return !d.duplicatesInboxRow(inboxRow.key)
+		}
+
+		retry := o.records.retrying[id]
+		return retry != nil && !d.duplicates(&retry.record)
+	}
+
+	displaced := map[int64]bool{}
+	for _, d := range o.deadRows(isDisplaced) {
+		displaced[d.seq] = true
+	}
+	return displaced, nil
 }
 
 // DiscardDead behaves like [Store.DiscardDead].

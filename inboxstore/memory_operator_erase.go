@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -138,6 +139,11 @@ func (o *memoryOperator) selectMessages(consumer string, selected func(id string
 
 	for _, row := range o.dedup.rows {
 		add(row.key.Consumer, row.key.MessageID)
+
+		// The record of a dead hook can be all that remains of the consumer's message.
+		if consumer != "" && row.key.Consumer == rowformat.DeadHookConsumer(consumer) {
+			add(consumer, row.key.MessageID)
+		}
 	}
 
 	for id := range o.records.retrying {
@@ -235,6 +241,9 @@ func (o *memoryOperator) eraseCallersMessage(
 			if isNewInboxRow {
 				plan.needsStrippedRow = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
+			if isNewInboxRow && plan.needsStrippedRow {
+				plan.digests = append(plan.digests, row.key)
+			}
 
 			o.eraseRows(id, plan)
 		})
@@ -312,11 +321,17 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 	// The inbox row records the cancellation, so a message without one gets one first. markCanceled sets
 	// row.accepted, also for a message from a broker.
 	if plan.cancels {
+		// The cancellation would keep a displaced dead message under a "reused-" ID.
+		if slices.ContainsFunc(plan.rows, func(f *fact) bool { return f.displaced && f.state == storedDead }) {
+			delete(o.records.dead, id)
+		}
+
 		if row == nil {
 			row = o.insertErasedInboxRows(c, plan.tenant)
 		}
 		o.markCanceled(id)
 		row.accepted.erase()
+		row.key.Digest = 0
 
 		// The canceled message may have blocked others with its ordering key.
 		o.queue.wakeLocked(id.consumer)
@@ -391,13 +406,23 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	// A processed message from a broker has only its inbox row. An entry without content gives it a place for the
 	// erased flag.
 	if plan.needsStrippedRow {
-		row.accepted = &memoryAccepted{
-			envelope: duplicateWithoutContent(row.key).Envelope,
-			seq:      o.records.nextSeq(),
-			finished: true,
-			erased:   true,
-			stripped: true,
-		}
+		o.moveDisplacedDead(id)
+		o.markErased(row)
+	}
+
+	for _, key := range plan.digests {
+		o.dedup.rows[messageIdentityOf(key)].key.Digest = 0
+	}
+}
+
+// markErased gives a processed inbox row an entry without content that has the erased flag. The caller holds the lock.
+func (o *memoryOperator) markErased(row *memoryRow) {
+	row.accepted = &memoryAccepted{
+		envelope: duplicateWithoutContent(row.key).Envelope,
+		seq:      o.records.nextSeq(),
+		finished: true,
+		erased:   true,
+		stripped: true,
 	}
 }
 
@@ -427,6 +452,12 @@ func (o *memoryOperator) insertErasedInboxRows(c *messageRows, tenant string) *m
 		row := &memoryRow{key: key, ids: identities(key), recordedAt: time.Now()}
 		for _, id := range row.ids {
 			o.dedup.rows[id] = row
+		}
+
+		// The caller erases only the row with the message's own ID.
+		if key.MessageID != c.id {
+			row.key.Digest = 0
+			o.markErased(row)
 		}
 	}
 

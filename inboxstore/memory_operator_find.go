@@ -145,6 +145,7 @@ func (o *memoryOperator) factsLocked(ctx context.Context, messageID string) (row
 
 	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
 	rows.parseQueueNames()
+	rows.markDisplaced()
 	return rows, nil
 }
 
@@ -158,7 +159,7 @@ func (o *memoryOperator) inboxFacts(messageID string) (rows facts) {
 			continue
 		}
 
-		f := fact{table: tableInbox, queue: id.consumer, state: inboxProcessed, at: row.recordedAt}
+		f := fact{table: tableInbox, queue: id.consumer, state: inboxProcessed, at: row.recordedAt, digest: row.key.Digest}
 		f.Tenant = row.key.Tenant
 		f.IdempotencyKey = row.key.IdempotencyKey
 
@@ -291,6 +292,7 @@ func (r *record) fact(queue, state string) fact {
 		queue:  queue,
 		state:  state,
 		origin: r.origin,
+		digest: r.asCopy().KeyWithDigest().Digest,
 		Finding: inbox.Finding{
 			Seq:            r.seq,
 			Topic:          r.topic,

@@ -8,8 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// operatorFiles lists the SQL files of Cancel, Reschedule, Erase and ForgetProcessed.
-var operatorFiles = []string{"inbox_cancel.sql", "inbox_erase.sql", "inbox_forget.sql"}
+// operatorFiles lists the SQL files of Cancel, Reschedule, Erase and ForgetProcessed, and of missing digests.
+var operatorFiles = []string{"inbox_cancel.sql", "inbox_erase.sql", "inbox_forget.sql", "digests.sql"}
 
 // sqlOperator runs the operator's commands. Each operator_*.go file holds one group of commands.
 type sqlOperator struct {

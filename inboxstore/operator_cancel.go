@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -20,10 +21,15 @@ import (
 // a message are its rows in the consumer's main queue and retry queue.
 
 // Cancel cancels a consumer's stored message that is pending, scheduled or retrying. If the result
-// is InTime, the handler never commits for the message, and a redelivery or a second Accept is
-// skipped as a duplicate. The message no longer blocks its ordering key, and no dead hook runs.
+// is InTime, the handler never commits for the message. A redelivery is skipped as a duplicate, and
+// a second Accept fails with [outboxstore.ErrConflict]. The message no longer blocks its ordering key,
+// and no dead hook runs.
+//
 // Canceling a canceled message is InTime again, until it is purged after [Retention.Processed].
 // An accepted message with the same idempotency key is canceled too.
+//
+// If different messages have the ID, Cancel applies to the one that is accepted, running or processed,
+// or else to the one that is retrying. The other one is not canceled, and ends as a dead letter.
 //
 // A running, dead, processed or unknown message is not changed, and the result has its state. A
 // message that a [Subscriber] has claimed is not running until its delivery starts. A handler's
@@ -283,7 +289,16 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 		}
 	}
 
+	// The inbox row gets the message's digest, so that a different message with the ID is not skipped.
 	row := c.currentRow()
+	if row.digest == 0 {
+		digest, err := storeMissingDigest(ctx, s.db, row.Seq)
+		if err != nil {
+			return err
+		}
+		row.digest = digest
+	}
+
 	if c.inboxRow == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again. Inserting the
 		// inbox rows detects such a delivery, and makes later ones duplicates.
@@ -293,15 +308,17 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 		}
 	}
 
-	return s.markCanceled(ctx, c, row.Seq)
+	return s.markCanceled(ctx, c, row.Seq, row.digest)
 }
 
 // reserveKey inserts an inbox row for key, which is one of the keys under which the message id is deduplicated. That
 // message is being canceled. reserveKey returns a tooLateError if another delivery has the key and cannot be stopped.
 // It also cancels an accepted duplicate, which would otherwise run instead of the message.
 func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
-	// If an inbox row already has the ID or the idempotency key, state and firstID describe that row.
-	state, firstID, err := s.dedup.insertInboxRow(ctx, key)
+	// If an inbox row already has the ID or the idempotency key, the result is that row.
+	first, err := s.dedup.insertOrRead(ctx, key)
+	state := first.state
+	firstID := first.key.MessageID
 
 	// A running handler either locks the inbox row or has leased it.
 	if s.db.Work().Class(err) == dialect.LockTimeout || state == inboxLeased {
@@ -313,6 +330,10 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 
 	switch {
 	case state == inboxInserted:
+		return nil
+
+	// A different message has the ID under which an "ID#DIGEST" row would run. That row then never could.
+	case firstID != id && conflicts(first.key, key):
 		return nil
 
 	// The conflicting row belongs to another message, which is canceled too. If that row has the ID of key, nothing
@@ -353,8 +374,8 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 
 // markCanceled records the cancellation. It sets the inbox row to processed and the stored row seq to
 // canceled, and deletes the message's other queued rows. The caller has locked the rows, and has inserted an inbox
-// row if c has none.
-func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq int64) error {
+// row if c has none. An inbox row without a digest gets digest, which may be 0.
+func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq, digest int64) error {
 	// from is the state in which the update expects the inbox row. A row that the caller has just inserted
 	// is already processed, and gets only its time.
 	from := inboxProcessed
@@ -363,7 +384,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq int6
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	updated, err := s.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro())
+	updated, err := s.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro(), knownid.Arg(digest))
 	if err != nil {
 		return err
 	}
@@ -371,6 +392,9 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq int6
 		return errRowsChanged
 	}
 
+	if err := s.moveDisplacedDead(ctx, c); err != nil {
+		return err
+	}
 	if err := s.deleteOtherQueuedRows(ctx, c, seq); err != nil {
 		return err
 	}
@@ -379,6 +403,23 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq int6
 	// because the statements of the retry queue treat each of its rows as unfinished.
 	_, err = s.db.Exec(ctx, "cancel", seq, c.consumer, c.now.UnixMicro())
 	return err
+}
+
+// moveDisplacedDead moves the displaced dead rows of c to their "reused-" IDs, and removes them from c. The main queue
+// has one row per ID, and the caller needs that for the message that holds the ID.
+func (s *sqlOperator) moveDisplacedDead(ctx context.Context, c *messageRows) error {
+	isDisplacedDead := func(f *fact) bool { return f.displaced && f.state == storedDead }
+	for _, row := range c.stored {
+		if !isDisplacedDead(row) {
+			continue
+		}
+		if _, err := moveToReusedID(ctx, s.db, row.Seq); err != nil {
+			return err
+		}
+	}
+
+	c.stored = slices.DeleteFunc(c.stored, isDisplacedDead)
+	return nil
 }
 
 // deleteOtherQueuedRows deletes the queued rows of c, except row seq.

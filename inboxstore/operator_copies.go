@@ -23,7 +23,7 @@ type messageRows struct {
 	consumer, id      string
 	now               time.Time   // the store's clock when the rows were read
 	inboxRow, failure *fact       // the inbox row and the failure count, or nil
-	stored            []*fact     // the rows of both queues, and the originals of edits
+	stored            []*fact     // the rows of both queues, including displaced ones, and the originals of edits
 	allConsumers      facts       // the message's rows for all consumers
 	renames           renameTimes // for recognizing the rows of a consumer's former name
 }
@@ -52,10 +52,11 @@ func (rows facts) rowsOfConsumer(consumer, id string, renames renameTimes) *mess
 	return c
 }
 
-// queuedRows returns the stored rows without the originals of edits. They can be in any state. Each is in the retry
-// queue or in the main queue, which has the consumer's name and holds its accepted and dead messages.
+// queuedRows returns the stored rows without the originals of edits and the displaced rows. They can be in any state.
+// Each is in the retry queue or in the main queue, which has the consumer's name and holds its accepted and dead
+// messages.
 func (c *messageRows) queuedRows() []*fact {
-	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.isOriginal })
+	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.isOriginal || f.displaced })
 }
 
 // currentRow returns the queued row that represents the message, or nil. The other row, if there is
@@ -77,10 +78,11 @@ func (c *messageRows) currentRow() (row *fact) {
 	return row
 }
 
-// state returns the state of the message, or "" if the consumer has no record of it.
+// state returns the state of the message, or "" if the consumer has no record of it. It ignores displaced rows.
 func (c *messageRows) state() inbox.State {
+	holders := slices.DeleteFunc(slices.Clone(c.allConsumers), func(f fact) bool { return f.displaced })
 	has := func(consumer string, state inbox.State) bool {
-		return slices.ContainsFunc(c.allConsumers.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
+		return slices.ContainsFunc(holders.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
 	}
 
 	// A message that the consumer processed under its former name counts as processed.
@@ -145,7 +147,7 @@ func (c *messageRows) reserveKeys(row *fact, reserveKey func(inbox.Key) error) e
 // ownKeys returns the keys for the row's ID and, if the row has one, for the inner ID. The
 // idempotency key was computed for the message with the inner ID, so it then belongs only to the key with that ID.
 func (c *messageRows) ownKeys(row *fact) []inbox.Key {
-	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
+	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey, Digest: row.digest}
 	inner := key
 	inner.MessageID = cmp.Or(row.origin.InnerID, c.id)
 	if inner.MessageID != c.id {
@@ -199,7 +201,10 @@ func (r renameTimes) isRowOfFormerName(consumer string, f fact) bool {
 		return false
 	}
 
-	gainedPrefix := strings.HasSuffix(consumer, "/"+f.Consumer)
-	lostPrefix := strings.HasSuffix(f.Consumer, "/"+consumer)
-	return gainedPrefix || lostPrefix
+	return differsByService(consumer, f.Consumer)
+}
+
+// differsByService reports whether one of two consumer names is the other with a service prefix.
+func differsByService(a, b string) bool {
+	return strings.HasSuffix(a, "/"+b) || strings.HasSuffix(b, "/"+a)
 }

@@ -114,7 +114,7 @@ var ErrNoRow = errors.New("inboxstore: message not found")
 
 // ListDead returns one page of dead messages, ordered by row number. Payloads are omitted; use
 // [Store.ReadDead] to get them. A dead message that was later redelivered and processed is not
-// listed.
+// listed. One whose ID a different message has taken is listed.
 func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -188,7 +188,8 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 
 // ReplayDead makes dead messages pending again, in order of row number, and the inbox then delivers
 // them. Each message gets a full set of attempts and is placed last among the messages with its
-// ordering key. A message that is no longer dead, or is a known duplicate, is not changed.
+// ordering key. A message that is no longer dead, or is a known duplicate, is not changed. If a
+// different message has taken its ID, it runs under a "reused-" ID.
 func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
@@ -211,22 +212,29 @@ func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, e
 // messages on the page, is less than [DeadFilter.Limit]. If replayed messages may fail again
 // meanwhile, set [DeadFilter.Age] so that they are not selected again.
 //
-// ReplayAllDead skips rows with a "reused-" ID. Such a row holds another payload that arrived with
-// the ID of an earlier message, so its replay may repeat that message's effect. Use
+// ReplayAllDead skips rows with a "reused-" ID, and rows whose ID a different message has taken. Such
+// a message shares its ID with another, so its replay may repeat that message's effect. Use
 // [Store.ReplayDead] to replay it. Skipped rows are not part of a page, and do not count in Asked
 // or Changed. The last call of a loop reports their total in Skipped. A call that returns a full
 // page reports 0.
 func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return replayPage(ctx, filter, s.ListDead, s.ReplayDead)
+	return replayPage(ctx, filter, s.ListDead, s.displacedAmong, s.ReplayDead)
+}
+
+// displacedAmong returns those of the rows seqs whose ID a different message has taken.
+func (s *Store) displacedAmong(ctx context.Context, seqs []int64) (map[int64]bool, error) {
+	displaced, err := s.operator.states.Displaced(uow.Detach(ctx), seqs)
+	return displaced, wrap("list dead messages", err)
 }
 
 // replayPage implements ReplayAllDead for both stores. It replays one page of the listed messages, without the
-// "reused-" rows. Those rows stay dead, so each call of a caller's loop skips the same ones again. Only the call that
-// reaches the end of the list sets Skipped, so that the caller does not count them twice.
+// "reused-" and displaced rows. Those rows stay dead, so each call of a caller's loop skips the same ones again. Only
+// the call that reaches the end of the list sets Skipped, so that the caller does not count them twice.
 func replayPage(
 	ctx context.Context,
 	filter DeadFilter,
 	list func(context.Context, DeadFilter) ([]DeadRow, error),
+	displacedAmong func(context.Context, []int64) (map[int64]bool, error),
 	replay func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
 	skipped := 0
@@ -241,9 +249,14 @@ func replayPage(
 				return nil, err
 			}
 
+			displaced, err := displacedAmong(ctx, seqsOf(rows, deadSeq))
+			if err != nil {
+				return nil, err
+			}
+
 			for _, row := range rows {
 				f.After = row.Seq
-				if rowformat.IsReused(row.Envelope.Message.UUID) {
+				if rowformat.IsReused(row.Envelope.Message.UUID) || displaced[row.Seq] {
 					skipped++
 					continue
 				}
@@ -390,11 +403,7 @@ func changeMatchingPage[Row any](
 			return Changed{}, err
 		}
 
-		seqs := make([]int64, len(rows))
-		for i, row := range rows {
-			seqs[i] = seqOf(row)
-		}
-
+		seqs := seqsOf(rows, seqOf)
 		changed, err := operation(ctx, seqs...)
 		if err != nil {
 			return changed, err
@@ -405,6 +414,15 @@ func changeMatchingPage[Row any](
 
 		filter.After = seqs[len(seqs)-1]
 	}
+}
+
+// seqsOf returns the row numbers of rows.
+func seqsOf[Row any](rows []Row, seqOf func(Row) int64) []int64 {
+	seqs := make([]int64, len(rows))
+	for i, row := range rows {
+		seqs[i] = seqOf(row)
+	}
+	return seqs
 }
 
 func deadSeq(row DeadRow) int64       { return row.Seq }

@@ -17,7 +17,8 @@ import (
 type Edit = inbox.Edit
 
 // EditDead changes the payload or metadata of a dead message and replays it under the same ID, as
-// [Store.ReplayDead] does. If the message cannot be replayed, nothing is changed.
+// [Store.ReplayDead] does. If the message cannot be replayed, nothing is changed. A redelivery of the
+// unedited message is still a duplicate.
 //
 // A copy of the unedited message is saved with the editor's name. [Store.Find] reports the row
 // number of that copy, and [Store.ReadEdited] reads it. [Store.Purge] deletes it after 30 days plus
@@ -105,6 +106,12 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escape
 
 	r, err := s.readDeadRecord(ctx, seq)
 	if err != nil {
+		return err
+	}
+
+	// The digest is that of the unedited message, so that a redelivery of the original is still a duplicate. The saved
+	// original gets none.
+	if _, err := storeMissingDigest(ctx, s.db, seq); err != nil {
 		return err
 	}
 

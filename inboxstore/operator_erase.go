@@ -38,9 +38,10 @@ type Erasure = inbox.Erasure
 // erasePageSize is the number of rows that one statement of an erasure's scan reads.
 const erasePageSize = 600
 
-// Erase removes the payload, metadata, content type, source, ordering key and error texts of the
-// selected messages, in every state. That includes the originals of edited messages. IDs, tenants
-// and idempotency keys are kept, so duplicates are still skipped. The idempotency key of a dead
+// Erase removes the payload, its digest, and the metadata, content type, source, ordering key and
+// error texts of the selected messages, in every state. That includes the originals of edited
+// messages. IDs, tenants and idempotency keys are kept, so duplicates are still skipped. A later
+// message with an erased ID is not stored, whatever its content. The idempotency key of a dead
 // message stays free for its correction.
 //
 // A processed message is marked as erased even if none of its data is stored, so that it is still
@@ -277,6 +278,11 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 		consumers = slices.Sorted(maps.Keys(attempts))
 		for _, row := range rows.allConsumers {
 			consumers = append(consumers, row.Consumer)
+		}
+
+		// The consumer may have no row of its own, but a digest under the name of its dead hook or its former name.
+		if r.erasure.Consumer != "" && len(consumers) > 0 {
+			consumers = append(consumers, r.erasure.Consumer)
 		}
 		return nil
 	}, uow.ReadOnly())
@@ -618,6 +624,9 @@ func (r *eraser) planWithSources(
 	switch {
 	case anyTenantPlan.isEmpty(): // no data is left to erase, so at most a stripped row is inserted
 		plan.needsStrippedRow = anyTenantPlan.needsStrippedRow
+		if isCopyOfSource {
+			plan.digests = anyTenantPlan.digests
+		}
 	case ofOtherTenant:
 		plan.unverified = matches || (source.Erased && !source.IDIsShared)
 	case matches, onlyErrorTexts && !source.IDIsShared:

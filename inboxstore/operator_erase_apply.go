@@ -13,7 +13,7 @@ import (
 //
 // An unfinished or dead message is first canceled, which finishes its row. Each finished row then loses its
 // content, and records the time of the erasure, so that ForgetProcessed keeps the message's inbox row.
-// Finally the history of attempts is deleted, because it holds error texts.
+// The inbox rows lose their digests. Finally the history of attempts is deleted, because it holds error texts.
 
 // applyErasure carries out a plan in the transaction of ctx. It returns errRowsChanged if the message has changed since
 // c was read, and the caller then starts again.
@@ -26,11 +26,20 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 		}
 	}
 
+	// A different message with the ID must not become a "reused-" row that the erasure misses.
+	if err := lockConflictsOf(ctx, r.operator.db, c.consumer, c.id); err != nil {
+		return err
+	}
+
 	if err := r.operator.lockAndRecheck(ctx, c, c.stored); err != nil {
 		return err
 	}
 
-	rows := plan.rows
+	rows, err := r.deleteDisplaced(ctx, c, plan.rows)
+	if err != nil {
+		return err
+	}
+
 	if plan.cancels {
 		seq, err := r.cancelErased(ctx, c, plan.tenant)
 		if err != nil {
@@ -54,25 +63,97 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 
 	// Only a stored row can record the erasure. A processed message that has none gets a stripped row.
 	if plan.needsStrippedRow {
+		if err := r.operator.moveDisplacedDead(ctx, c); err != nil {
+			return err
+		}
 		if err := r.insertStripped(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
 	}
 
+	if err := r.eraseDigests(ctx, plan.digests...); err != nil {
+		return err
+	}
+	if err := r.eraseInIntakes(ctx, plan.rows); err != nil {
+		return err
+	}
+
 	// Delete the message's history of attempts. If e names a tenant, the entries of other tenants remain.
-	_, err := r.operator.db.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
+	_, err = r.operator.db.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
+	return err
+}
+
+// deleteDisplaced deletes the displaced rows among the selected ones, also from c, and returns the others. It must
+// precede a cancellation, which would keep such a row under a "reused-" ID.
+func (r *eraser) deleteDisplaced(ctx context.Context, c *messageRows, selected []*fact) (others []*fact, err error) {
+	for _, row := range selected {
+		if !row.displaced {
+			others = append(others, row)
+			continue
+		}
+
+		if err := r.eraseRow(ctx, row); err != nil {
+			return nil, err
+		}
+		c.stored = slices.DeleteFunc(c.stored, func(f *fact) bool { return f == row })
+	}
+
+	return others, nil
+}
+
+// eraseInIntakes marks the inbox rows that the messages in the given locked rows have in their intakes as erased, and
+// removes their digests. An intake can have another consumer, ID and tenant, so the erasure may not select it.
+func (r *eraser) eraseInIntakes(ctx context.Context, rows []*fact) error {
+	for _, row := range rows {
+		in := row.origin.Intake
+		if !in.HasRow() {
+			continue
+		}
+
+		// While the message is dead, the ID in the intake is free for another message.
+		ownsIntakeRow := in.Retained || (row.state != storedDead && !row.isOriginal)
+		if !ownsIntakeRow {
+			if err := r.eraseDigests(ctx, in.HookKey()); err != nil {
+				return err
+			}
+			continue
+		}
+
+		if err := r.insertStripped(ctx, in.Key()); err != nil {
+			return err
+		}
+		if err := r.eraseDigests(ctx, in.Key(), in.HookKey()); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// eraseDigests removes the digests from the inbox rows with the given consumers and IDs.
+func (r *eraser) eraseDigests(ctx context.Context, keys ...inbox.Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+
+	_, err := r.operator.db.Exec(ctx, "erase_digests", messageList(keys))
 	return err
 }
 
 // eraseRow removes the content of a finished row and marks it as erased. A row in any other state is deleted.
 func (r *eraser) eraseRow(ctx context.Context, row *fact) error {
-	if !row.isFinished() { // a dead or retrying copy that another delivery has superseded
+	// On MySQL, a dead row can share its queue and ID with another row, so it is deleted by its number.
+	if row.state == storedDead {
+		_, err := queryConsumers(ctx, r.operator.db, "discard_dead", seqList(row.Seq))
+		return err
+	}
+	if !row.isFinished() { // a retry that is displaced, or that another delivery has superseded
 		_, err := r.operator.db.Exec(ctx, stmtDeleteStoredRow, row.queue, row.MessageID)
 		return err
 	}
 
-	// The statement erase clears the payload, metadata, content type, source and ordering key. It replaces the last
-	// error with editor, so nil clears that too. The original of an edited message must retain the error's first line,
+	// The statement erase clears the payload, digest, metadata, content type, source and ordering key. It replaces the
+	// last error with editor, so nil clears that too. The original of an edited message must retain the error's first line,
 	// which names the editor, because that line identifies the row as an original.
 	var editor any
 	if row.isOriginal {
@@ -94,6 +175,7 @@ func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string
 	if c.inboxRow == nil {
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
+			key.Digest = 0
 
 			// A dead message has freed its idempotency key, so that a corrected message can use it. An idempotency
 			// key is also scoped by its tenant, so it is not reserved under a tenant that the row did not have.
@@ -109,13 +191,19 @@ func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string
 
 	seq = row.Seq
 	if seq == 0 {
+		// The new row would overwrite another tenant's dead row.
+		if err := r.operator.moveDisplacedDead(ctx, c); err != nil {
+			return 0, err
+		}
+
 		seq, err = r.insertEmpty(ctx, c, tenant)
 		if err != nil {
 			return 0, err
 		}
 	}
 
-	return seq, r.operator.markCanceled(ctx, c, seq)
+	const noDigest = 0
+	return seq, r.operator.markCanceled(ctx, c, seq, noDigest)
 }
 
 // reserveErasedKey inserts an inbox row for key, one of the keys of the message in c. If another message has the
@@ -142,10 +230,14 @@ func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox
 	// for a renamed consumer; see inboxRowTime. markCanceled does the same for the row with the message's own ID.
 	if state == inboxInserted && key.MessageID != c.id {
 		at := c.inboxRowTime().UnixMicro()
-		_, err := r.operator.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at)
+		var noDigest any
+		_, err := r.operator.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at, noDigest)
 		if err != nil {
 			return err
 		}
+
+		// The message's own row records the erasure only for its ID.
+		return r.insertStripped(ctx, key)
 	}
 
 	return nil

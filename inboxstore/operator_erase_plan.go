@@ -27,6 +27,9 @@ type erasePlan struct {
 	tenant              string  // the message's tenant, if known
 	counts              inbox.EraseResult
 
+	// digests lists the selected inbox rows that have a digest, from which a reader could confirm a guessed payload.
+	digests []inbox.Key
+
 	// unverified is set if the message is not selected, but may be a copy of the tenant's outbox message. The eraser
 	// sets it after planErasure, and lists such messages for the operator.
 	unverified bool
@@ -50,23 +53,32 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	// An erasure by tenant leaves the message alone unless one of its rows or recorded errors names that tenant.
 	namesTenant := func(f *fact) bool { return f.Tenant == e.Tenant }
 	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(withTenant, namesTenant) {
+		p.digests = c.inboxRowsWithDigest(func(tenant string) bool { return tenant == e.Tenant })
 		return p
+	}
+
+	isTenantsDisplaced := func(f *fact) bool { return f.displaced && namesTenant(f) }
+	ofOtherMessage := e.Tenant != "" && c.inboxRow != nil && !namesTenant(c.inboxRow)
+	if ofOtherMessage && slices.ContainsFunc(c.stored, isTenantsDisplaced) {
+		return planDisplacedErasure(e.Tenant, c, attempts)
 	}
 
 	// selects reports whether e covers a row or an error of that tenant. p.tenant becomes the message's own tenant,
 	// which can differ from e.Tenant.
 	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
+	withTenant = slices.DeleteFunc(withTenant, func(f *fact) bool { return f.displaced })
 	p.tenant = e.Tenant
 	if len(withTenant) > 0 {
 		p.tenant = withTenant[0].Tenant
 	}
 
 	for _, row := range c.stored {
-		if selects(row.Tenant) && !row.Erased {
+		if selects(row.Tenant) && row.hasData() {
 			p.rows = append(p.rows, row)
 		}
 	}
 
+	p.digests = c.inboxRowsWithDigest(selects)
 	current := c.currentRow()
 
 	// The ID may now belong to another tenant's message, which this erasure must not cancel. If
@@ -92,12 +104,11 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 
 	// A processed message needs a stripped row, unless one of its rows remains in the main queue. That queue holds
 	// only one row per ID: either a finished row, which can record the erasure, or another tenant's row, which must
-	// stay. A dead hook's inbox row needs none, because ForgetProcessed never deletes it.
+	// stay unless it is displaced. A dead hook's inbox row needs none, because ForgetProcessed never deletes it.
 	remainsInMainQueue := func(f *fact) bool {
-		return f.queue == c.consumer && (f.isFinished() || !selects(f.Tenant))
+		return f.queue == c.consumer && !f.displaced && (f.isFinished() || !selects(f.Tenant))
 	}
-	processed := c.inboxRow != nil && c.inboxRow.state == inboxProcessed
-	p.needsStrippedRow = processed &&
+	p.needsStrippedRow = c.isProcessed() &&
 		selects(p.tenant) &&
 		!rowformat.IsDeadHookConsumer(c.consumer) &&
 		!slices.ContainsFunc(c.stored, remainsInMainQueue)
@@ -110,8 +121,9 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		p.counts.Errors++
 	}
 
+	p.counts.Canceled = countDisplaced(p.rows)
 	if p.cancels {
-		p.counts.Canceled = 1
+		p.counts.Canceled++
 
 		// If no selected row represents the message, as when only the broker has it, it has not been counted above.
 		if !slices.Contains(p.rows, current) {
@@ -122,11 +134,73 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	return p
 }
 
+// planDisplacedErasure is planErasure for the displaced messages of a tenant, whose ID a message without that tenant has
+// taken. That message keeps its data. The stripped row only keeps a resend of the erased one from becoming a dead letter.
+func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int) erasePlan {
+	p := erasePlan{messageExists: true, tenant: tenant, deletesFailureCount: c.failure != nil}
+	p.digests = c.inboxRowsWithDigest(func(t string) bool { return t == tenant })
+
+	for _, row := range c.stored {
+		if row.Tenant == tenant && row.hasData() {
+			p.rows = append(p.rows, row)
+		}
+	}
+
+	remainsInMainQueue := func(f *fact) bool { return f.queue == c.consumer && !f.displaced }
+	p.needsStrippedRow = c.isProcessed() && !slices.ContainsFunc(c.stored, remainsInMainQueue)
+
+	p.counts = inbox.EraseResult{Messages: len(p.rows), Canceled: countDisplaced(p.rows), Errors: attempts[tenant] + attempts[""]}
+	if p.deletesFailureCount {
+		p.counts.Errors++
+	}
+
+	return p
+}
+
+// countDisplaced returns the number of displaced rows. Each is a dead or retrying message, which its erasure cancels.
+func countDisplaced(rows []*fact) (n int) {
+	for _, row := range rows {
+		if row.displaced {
+			n++
+		}
+	}
+	return n
+}
+
+// hasData reports whether an erasure would remove anything from the stored row f. The erasure of an earlier release
+// leaves the digest.
+func (f fact) hasData() bool { return !f.Erased || f.digest != 0 }
+
+// isProcessed reports whether the message has an inbox row that shows it as processed.
+func (c *messageRows) isProcessed() bool {
+	return c.inboxRow != nil && c.inboxRow.state == inboxProcessed
+}
+
+// inboxRowsWithDigest returns the message's inbox rows that have a digest and a selected tenant. They can be under the
+// consumer's name or its former name, or record the dead hook of either.
+func (c *messageRows) inboxRowsWithDigest(selects func(tenant string) bool) (keys []inbox.Key) {
+	names := []string{c.consumer, rowformat.DeadHookConsumer(c.consumer)}
+	for _, f := range c.allConsumers {
+		if c.renames.isRowOfFormerName(c.consumer, f) {
+			names = append(names, f.Consumer, rowformat.DeadHookConsumer(f.Consumer))
+		}
+	}
+
+	for _, f := range c.allConsumers {
+		if f.table == tableInbox && f.digest != 0 && slices.Contains(names, f.Consumer) && selects(f.Tenant) {
+			keys = append(keys, inbox.Key{Consumer: f.Consumer, MessageID: c.id})
+		}
+	}
+	return keys
+}
+
 // isEmpty reports whether the plan erases nothing that the result counts.
 func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
 
-// changesRows reports whether the plan changes any row. A plan that only inserts a stripped row has no counts.
-func (p erasePlan) changesRows() bool { return p.needsStrippedRow || !p.isEmpty() }
+// changesRows reports whether the plan changes any row. Stripped rows and digests are not counted.
+func (p erasePlan) changesRows() bool {
+	return p.needsStrippedRow || len(p.digests) > 0 || !p.isEmpty()
+}
 
 // coversID reports whether e applies to a row with the given ID. An erasure by ID also covers the "reused-" rows of
 // that ID, which hold other payloads that arrived with it.

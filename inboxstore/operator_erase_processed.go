@@ -2,13 +2,14 @@ package inboxstore
 
 import (
 	"context"
+	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// A processed message from a broker may have only its inbox row, so it has no data to erase. But ForgetProcessed
+// A processed message from a broker may have only its inbox row, whose digest is its only data. ForgetProcessed
 // would delete that row, and a redelivery would let the handler write the erased data again. To prevent that, this
 // file marks such messages as erased: it inserts a stripped row, one without content, into inbox_stored. That row
 // makes ForgetProcessed keep the inbox row, and the purge deletes the two together.
@@ -18,7 +19,8 @@ import (
 func (r *eraser) markProcessed(ctx context.Context) error {
 	type scanned struct {
 		messageRef
-		tenant *string // nil unless the message is processed
+		tenant    *string // nil unless the message is processed
+		hasDigest bool
 	}
 
 	var last messageRef
@@ -26,7 +28,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 		// scan_processed returns the next inbox rows after last, in any state.
 		args := []any{last.consumer, last.id, erasePageSize}
 		page, err := sqlrun.Query(ctx, r.operator.db, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
-			err = scan(&row.consumer, &row.id, &row.tenant)
+			err = scan(&row.consumer, &row.id, &row.tenant, &row.hasDigest)
 			return row, err
 		})
 		if err != nil {
@@ -38,12 +40,13 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 			last = row.messageRef
 
 			isProcessed := row.tenant != nil
-			if !isProcessed || r.visited[row.messageRef] || !r.isInConsumerAndNotCaller(row.messageRef) {
+			if !isProcessed || r.visited[row.messageRef] {
 				continue
 			}
 
-			// A dead hook's row needs no stripped row, because ForgetProcessed never deletes it.
-			if rowformat.IsDeadHookConsumer(row.consumer) {
+			isOwn := r.isInConsumerAndNotCaller(row.messageRef)
+			mayBeRelated := row.hasDigest && r.mayBeOtherNameOfConsumer(row.consumer)
+			if !isOwn && !mayBeRelated {
 				continue
 			}
 
@@ -51,8 +54,18 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if covered {
+			if !covered {
+				continue
+			}
+
+			if isOwn {
 				selected = append(selected, inbox.Key{Consumer: row.consumer, MessageID: row.id})
+				continue
+			}
+
+			// The plan for the consumer's message decides whether the row belongs to it.
+			if err := r.eraseCandidate(ctx, messageRef{consumer: r.erasure.Consumer, id: row.id}); err != nil {
+				return err
 			}
 		}
 
@@ -63,6 +76,13 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// mayBeOtherNameOfConsumer reports whether the erasure has a consumer, and name is that of its dead hook or may be its
+// former name.
+func (r *eraser) mayBeOtherNameOfConsumer(name string) bool {
+	consumer := r.erasure.Consumer
+	return consumer != "" && (name == rowformat.DeadHookConsumer(consumer) || differsByService(name, consumer))
 }
 
 // coversProcessed reports whether the erasure covers a processed message without stored rows. If the inbox row names a
@@ -78,16 +98,28 @@ func (r *eraser) coversProcessed(ctx context.Context, id, tenant string) (bool, 
 	return source.IdentifiesCopy(), err
 }
 
-// markPage marks messages in one transaction. If another transaction locks one of them for too long, markPage erases
-// each message separately, so that the locked one does not hold up the others.
+// markPage marks messages and removes their digests, in one transaction. If another transaction locks one of them for
+// too long, markPage erases each message separately, so that the locked one does not hold up the others.
 func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	if len(keys) == 0 {
 		return nil
 	}
 
+	// A dead hook's row needs no stripped row, because ForgetProcessed never deletes it. It can lack the tenant, so it
+	// also loses its digest together with the row of its message.
+	isHook := func(key inbox.Key) bool { return rowformat.IsDeadHookConsumer(key.Consumer) }
+	messages := slices.DeleteFunc(slices.Clone(keys), isHook)
+	withHooks := slices.Clone(keys)
+	for _, key := range messages {
+		withHooks = append(withHooks, inbox.Key{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
+	}
+
 	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error {
-			return r.insertStripped(ctx, keys...)
+			if err := r.insertStripped(ctx, messages...); err != nil {
+				return err
+			}
+			return r.eraseDigests(ctx, withHooks...)
 		})
 	}, eraseTxOption(r.erasure))
 	if !r.isLockConflict(err) {
@@ -106,6 +138,10 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 // insertStripped inserts a stripped, erased row for each processed message. It skips a message that already has a row
 // in its consumer's main queue, because that queue holds only one row per ID.
 func (r *eraser) insertStripped(ctx context.Context, keys ...inbox.Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+
 	_, err := r.operator.db.Exec(ctx, "insert_stripped", messageList(keys))
 	return err
 }

@@ -18,6 +18,9 @@ type Lookup = inbox.Lookup
 // The saved original of an edited message is an additional finding. The result is empty if there is
 // no record. Changes made by uncommitted transactions are not visible.
 //
+// A dead or retrying message whose ID a different message has taken is an additional finding too. It follows
+// the finding of that other message.
+//
 // If another payload arrives with an ID that is already in use, it can be stored as a dead message under a generated ID
 // that starts with "reused-". A lookup by message ID also lists these rows, up to 100 for each consumer. They follow
 // the message's own findings, and their [inbox.Finding.MessageID] is the row's ID. Releases with row format 3 generated

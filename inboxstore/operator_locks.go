@@ -151,7 +151,7 @@ func isSameRow(a, b *fact) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
+	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant && a.digest == b.digest
 }
 
 // withLockWait calls fn with the transaction's lock timeout set to wait, and then restores the previous one, because the

@@ -17,7 +17,8 @@ JSON_TABLE($2, '$[*]' COLUMNS (n FOR ORDINALITY, consumer VARBINARY(560) PATH '$
 -- The numbers of unclaimed, running and dead rows in the queue k, and the age of the due time {1}.
 -- part: queue_counts
 {count_rows {rows_in accepted}}, {count_rows {rows_in leased}},
-       {count_rows {rows_in dead} AND {taken o.consumer, o.message_id} IS NULL},
+       {count_rows {rows_in dead} AND
+           (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND {same_message o}) IS NULL},
        GREATEST(0, {now} - GREATEST({1}, 0))
 
 -- The number of rows in the FROM clause {1}, or $1 if there are more.

@@ -131,7 +131,8 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FR
 SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT NULL
 {latest {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1 AND stripped = false}
     UNION ALL {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE $1 = 'processed' AND state = 'canceled' AND stripped = false}}
-{asked inbox_stored} AND (e.ended OR (LENGTH($2) = 0 OR o.consumer = $2) AND (o.state <> 'dead' OR {taken o.consumer, o.message_id} IS NULL))
+{asked inbox_stored} AND (e.ended OR (LENGTH($2) = 0 OR o.consumer = $2) AND (o.state <> 'dead' OR
+    (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND {same_message o}) IS NULL))
 ORDER BY g.at DESC, g.seq DESC;
 
 -- name: outbox_finished
@@ -209,7 +210,9 @@ LEFT JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer A
 LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = f.consumer AND o.message_id = f.message_id AND o.state = 'accepted'
 LEFT JOIN inbox_stored AS r FORCE INDEX (inbox_stored_id) ON r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND r.state = 'accepted'
 WHERE e.ended OR (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, f.last_error) > 0)
-    AND NOT ({taken f.consumer, f.message_id} <=> 'p')
+    AND NOT ((SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (f.consumer, f.message_id) AND (
+        SELECT 1 FROM inbox_stored AS x FORCE INDEX (inbox_stored_id)
+        WHERE x.consumer = {retry_queue f.consumer} AND x.message_id = f.message_id AND NOT ({same_message x}) LIMIT 1) IS NULL) <=> 'p')
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
 -- name: inbox_handled

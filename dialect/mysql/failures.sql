@@ -13,9 +13,9 @@
 -- part: more
 SELECT 0, '', '', '', NULL, NULL, NULL FROM looked HAVING COUNT(*) = $5
 
--- Returns the last errors of dead inbox messages. A dead message is omitted if it has a row in
--- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
--- handled.
+-- Returns the last errors of dead inbox messages. A dead message is omitted if its duplicate has a
+-- row in inbox_messages, which means that a later delivery of it was processed, was accepted or is
+-- being handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
 -- time. Both times are the time when the message became dead.
@@ -33,7 +33,7 @@ WITH looked AS (
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, o.finished_at, o.finished_at AS at
 FROM looked AS g {row inbox_stored}
-WHERE {asked} AND {taken o.consumer, o.message_id} IS NULL
+WHERE {asked} AND (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND {same_message o}) IS NULL
 UNION ALL {more}
 ORDER BY at DESC, seq;
 
@@ -56,13 +56,15 @@ WITH failing AS (
 )
 SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, LEAST(o.first_failed_at, o.last_failed_at), o.last_failed_at
 FROM failing AS g STRAIGHT_JOIN inbox_failures AS o FORCE INDEX (PRIMARY) ON o.consumer = g.consumer AND o.message_id = g.message_id
-WHERE {asked} AND NOT ({taken o.consumer, o.message_id} <=> 'p')
+WHERE {asked} AND NOT ((SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND (
+        SELECT 1 FROM inbox_stored AS x FORCE INDEX (inbox_stored_id)
+        WHERE x.consumer = {retry_queue o.consumer} AND x.message_id = o.message_id AND NOT ({same_message x}) LIMIT 1) IS NULL) <=> 'p')
 UNION ALL
 SELECT 0, {owner s.consumer}, s.topic, s.message_id, {reported_error}, s.first_expired_at, s.last_expired_at
 FROM expired AS g STRAIGHT_JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = g.seq
 WHERE {reported_error} IS NOT NULL
   AND (LENGTH($1) = 0 OR {owner s.consumer} = $1) AND (LENGTH($2) = 0 OR s.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, {reported_error}) > 0)
-  AND NOT ({taken {owner s.consumer}, s.message_id} <=> 'p')
+  AND NOT ((SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner s.consumer}, s.message_id) AND {same_message s}) <=> 'p')
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL FROM DUAL WHERE (SELECT COUNT(*) FROM failing) >= $5 OR (SELECT COUNT(*) FROM expired) >= $5;
 

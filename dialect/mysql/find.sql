@@ -9,21 +9,21 @@
 --
 -- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
 -- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
--- whether the row is erased, and whether it is stripped.
+-- whether the row is erased, whether it is stripped, and its digest or 0.
 -- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
 --
 -- Arguments: $1 message ID.
 -- name: find_message
-{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE
+{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE, COALESCE(m.digest, 0)
 FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = $1
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
-       o.due_at, o.finished_at, o.lease_until, k.now, o.erased_at IS NOT NULL, o.stripped
+       o.due_at, o.finished_at, o.lease_until, k.now, o.erased_at IS NOT NULL, o.stripped, COALESCE(o.digest, 0)
 FROM {queues}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer AND o.message_id = $1
 UNION ALL
-SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now, FALSE, FALSE
+SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now, FALSE, FALSE, 0
 FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;

@@ -44,7 +44,9 @@ WHERE seq = $1;
 -- Marks a message's inbox row as processed and ends its lease. It affects no row if the state has
 -- changed.
 --
--- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time.
+-- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time, $5 digest for a row
+-- that has none, or NULL.
 -- name: record
-UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = $4
+UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = $4,
+    digest = COALESCE(digest, $5)
 WHERE consumer = $1 AND message_id = $2 AND state = $3;

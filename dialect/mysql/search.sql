@@ -39,7 +39,9 @@ o.rejections, COALESCE(o.last_error, ''), CASE WHEN {1} THEN COALESCE(o.finished
 
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
-       CASE WHEN o.state NOT IN ('processed', 'canceled') AND {taken {owner o.consumer}, o.message_id} = 'p' THEN 'processed' ELSE o.state END,
+       CASE WHEN o.state NOT IN ('processed', 'canceled')
+                 AND (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner o.consumer}, o.message_id) AND {same_message o}) = 'p'
+            THEN 'processed' ELSE o.state END,
        {progress NOT o.stripped}
 FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
 

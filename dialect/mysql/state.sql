@@ -55,3 +55,15 @@ SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = '
 -- name: inbox_originals
 {whole} {select_deep} o.seq FROM (SELECT consumer FROM {queues} WHERE consumer LIKE '% (as it was %') AS q
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = q.consumer;
+
+-- Returns the sequence numbers of those dead or retrying rows whose ID a different message has taken.
+-- That message has an inbox row, or is in the retry queue.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: inbox_displaced
+SELECT o.seq FROM {seqs $1} {row inbox_stored}
+WHERE (o.state = 'dead' OR {is_retry_queue o.consumer})
+  AND COALESCE(
+      (SELECT NOT ({same_message o}) FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id),
+      (SELECT NOT ({same_message o}) FROM inbox_stored AS m FORCE INDEX (inbox_stored_id)
+       WHERE m.consumer = {retry_queue o.consumer} AND m.message_id = o.message_id LIMIT 1));

@@ -11,7 +11,7 @@
 -- queue names.
 -- name: count_queues
 {each_queue}, dead AS NOT MATERIALIZED (
-        SELECT consumer, message_id FROM inbox_stored AS o
+        SELECT consumer, message_id, tenant_id, idempotency_key, digest FROM inbox_stored AS o
         WHERE o.consumer = g.queue AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
     ), failing AS NOT MATERIALIZED (
         SELECT rejections FROM inbox_stored AS o WHERE consumer = g.queue AND state BETWEEN 'accepted' AND 'accepted' AND {failed o}
@@ -38,7 +38,7 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
                                   ORDER BY lease_until, seq LIMIT $1::int) AS l)
                + (SELECT count(*) FROM keyed WHERE state = 'leased'),
            (SELECT count(*) FROM (SELECT FROM (SELECT * FROM dead OFFSET 0) AS o WHERE NOT EXISTS (
-               SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0) LIMIT $1::int) AS d),
+               SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0) LIMIT $1::int) AS d),
            (extract(epoch FROM now() - greatest(least((SELECT min(due_at) FROM free), ({1}), now()), '0001-01-01')) * 1000000)::bigint,
            CASE WHEN {is_retry_queue g.queue} THEN 0 ELSE (SELECT count(*) FROM failing WHERE rejections > 0) END
 

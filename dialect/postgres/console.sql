@@ -96,8 +96,8 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
 seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
 
 -- Lists processed or dead stored messages, newest first. The processed ones include the canceled ones,
--- and omit stripped rows, which have no content to search. It omits a dead message that has an inbox
--- row, because that message was processed or accepted later.
+-- and omit stripped rows, which have no content to search. It omits a dead message whose duplicate has an
+-- inbox row, because that message was processed or accepted later.
 --
 -- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
 -- finish time, lease expiry, and whether the message was erased.
@@ -106,16 +106,16 @@ seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
 -- microseconds, $6 and $7 cursor (time and sequence number), $8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE state = $1::text AND NOT stripped}
+    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = $1::text AND NOT stripped}
     UNION ALL
-    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE $1::text = 'processed' AND state = 'canceled' AND NOT stripped}
+    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE $1::text = 'processed' AND state = 'canceled' AND NOT stripped}
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL
 FROM looked AS o
 WHERE ($2::text = '' OR o.consumer = $2::text) AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
-  AND (o.state <> 'dead' OR NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0))
+  AND (o.state <> 'dead' OR NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0))
 UNION ALL
 (SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
@@ -191,7 +191,8 @@ looked AS MATERIALIZED (
     ORDER BY {1} DESC, consumer DESC, message_id DESC LIMIT (SELECT count(*) FROM newest)
 )
 
--- Lists the failure records of messages that are not processed, latest failure first.
+-- Lists the failure records of messages that are not processed, latest failure first. The record of a
+-- processed ID is listed if a different message with that ID awaits a retry.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
 -- time. If the message is awaiting a retry in inbox_stored, its sequence number is returned, and its
@@ -211,7 +212,8 @@ FROM looked AS f LEFT JOIN LATERAL (
     SELECT s.seq, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1) AS o ON true
 WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text) AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE
+                    AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND NOT ({same_message r}) OFFSET 0) OFFSET 0)
 UNION ALL
 (SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM last_failed_at) * 1000000)::bigint, NULL, false
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $8::int - 1)

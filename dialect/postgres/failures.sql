@@ -4,9 +4,9 @@
 -- Each statement reads a limited number of rows and then filters them, so it can miss matching
 -- failures. If it reaches the limit, it reports this with an extra row whose error is NULL.
 
--- Returns the last errors of dead inbox messages. A dead message is omitted if it has a row in
--- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
--- handled.
+-- Returns the last errors of dead inbox messages. A dead message is omitted if its duplicate has a
+-- row in inbox_messages, which means that a later delivery of it was processed, was accepted or is
+-- being handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
 -- time. Both times are the time when the message became dead.
@@ -19,14 +19,14 @@
 --   $5  maximum number of rows to examine
 -- name: dead_errors
 WITH looked AS MATERIALIZED (
-    SELECT seq, consumer, topic, message_id, last_error, finished_at FROM inbox_stored
+    SELECT seq, consumer, topic, message_id, tenant_id, idempotency_key, digest, last_error, finished_at FROM inbox_stored
     WHERE state = 'dead' AND NOT stripped AND finished_at <= now() - $4::bigint * interval '1 microsecond'
     ORDER BY finished_at DESC, seq DESC LIMIT $5::int
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at
 FROM looked AS o
 WHERE ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text) AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0)
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= $5::int
 ORDER BY at DESC, 1;
@@ -54,7 +54,8 @@ FROM (SELECT * FROM failing
       UNION ALL
       SELECT * FROM expired WHERE last_error IS NOT NULL AND last_expired_at <= now() - $4::bigint * interval '1 microsecond') AS o
 WHERE ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text) AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND (m.state = 'p') IS TRUE
+                    AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue o.consumer} AND r.message_id = o.message_id AND NOT ({same_message r}) OFFSET 0) OFFSET 0)
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= $5::int OR (SELECT count(*) FROM expired) >= $5::int;
 

@@ -9,26 +9,26 @@
 --
 -- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
 -- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
--- whether the row is erased, and whether it is stripped.
+-- whether the row is erased, whether it is stripped, and its digest or 0.
 -- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
 --
 -- Arguments: $1 message ID.
 -- name: find_message
 SELECT 'taken', m.consumer, m.state::text, 0::bigint, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        (extract(epoch FROM m.recorded_at) * 1000000)::bigint, NULL::bigint, (extract(epoch FROM m.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false, coalesce(m.digest, 0)
 FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_messages WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS m
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.erased_at IS NOT NULL, o.stripped
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.erased_at IS NOT NULL, o.stripped, coalesce(o.digest, 0)
 FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_stored WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS o
 UNION ALL
 SELECT 'failed', f.consumer, '', 0::bigint, f.topic, '', '', f.attempts, f.last_error,
-       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false
+       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false, 0
 FROM {consumers_of inbox_failures} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS f
 ORDER BY 2, 4;

@@ -43,7 +43,9 @@ WHERE seq = $1::bigint;
 -- Marks a message's inbox row as processed and ends its lease. It affects no row if the state has
 -- changed.
 --
--- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time.
+-- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time, $5 digest for a row
+-- that has none, or NULL.
 -- name: record
-UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $4::bigint * interval '1 microsecond'
+UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $4::bigint * interval '1 microsecond',
+    digest = coalesce(digest, $5::bigint)
 WHERE consumer = $1::text AND message_id = $2::text AND state::text = $3::text;

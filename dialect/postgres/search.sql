@@ -41,7 +41,7 @@ o.rejections, coalesce(o.last_error, ''),
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state NOT IN ('processed', 'canceled')
-                 AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) = 'p'
+                 AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND {same_message o}) = 'p'
             THEN 'processed' ELSE o.state END,
        {progress NOT o.stripped}
 FROM (SELECT * FROM inbox_stored WHERE seq < $1::bigint ORDER BY seq DESC LIMIT $2::int) AS o ORDER BY o.seq DESC;

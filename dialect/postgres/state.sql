@@ -64,3 +64,15 @@ SELECT seq FROM inbox_stored WHERE state = 'canceled' AND finished_at IS NOT NUL
 -- name: inbox_originals
 SELECT o.seq FROM (SELECT consumer FROM {consumers_of inbox_stored} AS q WHERE consumer LIKE '% (as it was %' OFFSET 0) AS k
 CROSS JOIN LATERAL (SELECT seq FROM inbox_stored WHERE consumer = k.consumer ORDER BY message_id) AS o;
+
+-- Returns the sequence numbers of those dead or retrying rows whose ID a different message has taken.
+-- That message has an inbox row, or is in the retry queue.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: inbox_displaced
+SELECT o.seq FROM inbox_stored AS o
+WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (o.state = 'dead' OR {is_retry_queue o.consumer}) IS TRUE
+  AND coalesce(
+      (SELECT NOT ({same_message o}) FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id),
+      (SELECT NOT ({same_message o}) FROM inbox_stored AS m
+       WHERE m.consumer = {retry_queue o.consumer} AND m.message_id = o.message_id));

@@ -14,7 +14,7 @@ FROM json_each(?2) AS g;
 -- The number of dead messages in the queue g. {1} selects the dead rows o.
 -- part: count_dead
 (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = g.value AND {1}
-           AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1))
+           AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o}) LIMIT ?1))
 
 -- name: first_keyed
 SELECT o.due_at <= {now} FROM inbox_stored AS o {sorted}

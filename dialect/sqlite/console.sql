@@ -86,15 +86,15 @@ seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
 -- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
+    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
     UNION ALL
-    {finished_before SELECT consumer, {finished_columns} FROM inbox_stored WHERE ?1 = 'processed' AND state = 'canceled' AND stripped = 0}
+    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE ?1 = 'processed' AND state = 'canceled' AND stripped = 0}
     ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL
 FROM looked AS o
 WHERE (?2 = '' OR o.consumer = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
-  AND (o.state <> 'dead' OR NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id))
+  AND (o.state <> 'dead' OR NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o}))
 UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
@@ -168,7 +168,8 @@ FROM looked AS f LEFT JOIN inbox_stored AS o ON {seq o} = (
     SELECT s.seq FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1)
 WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0)
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p'
+                    AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND NOT ({same_message r})))
 UNION ALL
 SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NULL, false
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?8 - 1)

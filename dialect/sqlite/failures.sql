@@ -4,9 +4,9 @@
 -- Each statement reads a limited number of rows and then filters them, so it can miss matching
 -- failures. If it reaches the limit, it reports this with an extra row whose error is NULL.
 
--- Returns the last errors of dead inbox messages. A dead message is omitted if it has a row in
--- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
--- handled.
+-- Returns the last errors of dead inbox messages. A dead message is omitted if its duplicate has a
+-- row in inbox_messages, which means that a later delivery of it was processed, was accepted or is
+-- being handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
 -- time. Both times are the time when the message became dead.
@@ -19,14 +19,14 @@
 --   ?5  maximum number of rows to examine
 -- name: dead_errors
 WITH looked AS MATERIALIZED (
-    SELECT seq, consumer, topic, message_id, last_error, finished_at FROM inbox_stored
+    SELECT seq, consumer, topic, message_id, tenant_id, idempotency_key, digest, last_error, finished_at FROM inbox_stored
     WHERE {selective state = 'dead'} AND stripped = 0 AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
     ORDER BY finished_at DESC, seq DESC LIMIT ?5
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, o.finished_at, o.finished_at AS at
 FROM looked AS o
 WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o})
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
 ORDER BY at DESC, 1;
@@ -52,7 +52,8 @@ WITH failing AS MATERIALIZED (
 SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, min(o.first_failed_at, o.last_failed_at), o.last_failed_at
 FROM (SELECT * FROM failing UNION ALL SELECT * FROM expired WHERE last_error IS NOT NULL AND last_expired_at <= {now} - ?4) AS o
 WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p')
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p'
+                    AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue o.consumer} AND r.message_id = o.message_id AND NOT ({same_message r})))
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= ?5 OR (SELECT count(*) FROM expired) >= ?5;
 

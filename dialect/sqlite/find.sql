@@ -9,7 +9,7 @@
 --
 -- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
 -- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
--- whether the row is erased, and whether it is stripped.
+-- whether the row is erased, whether it is stripped, and its digest or 0.
 -- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
 --
 -- Arguments: ?1 message ID.
@@ -29,17 +29,17 @@ WITH RECURSIVE taking(consumer) AS (
 )
 SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        m.recorded_at, NULL, m.lease_until,
-       CAST(unixepoch('subsec') * 1000000 AS INTEGER), false, false
+       CAST(unixepoch('subsec') * 1000000 AS INTEGER), false, false, coalesce(m.digest, 0)
 FROM taking AS k CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND {selective m.message_id = ?1}
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,
        o.finished_at, o.lease_until,
-       CAST(unixepoch('subsec') * 1000000 AS INTEGER), o.erased_at IS NOT NULL, o.stripped
+       CAST(unixepoch('subsec') * 1000000 AS INTEGER), o.erased_at IS NOT NULL, o.stripped, coalesce(o.digest, 0)
 FROM storing AS k CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND {selective o.message_id = ?1}
 UNION ALL
 SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
-       f.last_failed_at, NULL, NULL, CAST(unixepoch('subsec') * 1000000 AS INTEGER), false, false
+       f.last_failed_at, NULL, NULL, CAST(unixepoch('subsec') * 1000000 AS INTEGER), false, false, 0
 FROM failing AS k CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND {selective f.message_id = ?1}
 ORDER BY 2, 4;
 

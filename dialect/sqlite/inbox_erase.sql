@@ -10,10 +10,11 @@
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
 -- inbox row, and is otherwise NULL.
 -- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
+-- Another tenant's dead row is selected if the inbox row is the tenant's. It must make room for a stripped row.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
-       CASE WHEN o.stripped AND o.erased_at IS NOT NULL THEN 0
-            WHEN coalesce(nullif(o.tenant_id, ''), (
+       CASE WHEN o.stripped AND o.erased_at IS NOT NULL AND o.digest IS NULL THEN 0
+            WHEN coalesce(CASE WHEN o.state <> 'dead' OR o.tenant_id = ?1 THEN nullif(o.tenant_id, '') END, (
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = substr({owner o.consumer}, 1, instr(o.consumer || ' (as it was ', ' (as it was ') - 1) AND m.message_id = o.message_id)) = ?1 THEN 1 ELSE 0 END,
        CASE WHEN o.state NOT IN ('processed', 'canceled') AND o.tenant_id = ''
@@ -35,12 +36,12 @@ SELECT 0, a.name, a.message_id,
 FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND (a.name, a.message_id) > (?2, ?3)
 GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT ?4;
 
--- Returns a page of inbox rows. Columns: consumer, message ID, and the tenant if the message is
--- processed, or else NULL.
+-- Returns a page of inbox rows. Columns: consumer, message ID, the tenant if the message is
+-- processed or else NULL, and whether the row has a digest.
 --
 -- Arguments: ?1 consumer and ?2 message ID after which the page starts, ?3 page size.
 -- name: scan_processed
-SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END
+SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END, m.digest IS NOT NULL
 FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > (?1, ?2)
 ORDER BY m.consumer, m.message_id LIMIT ?3;
 
@@ -75,7 +76,7 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND {selecti
 -- name: erase
 UPDATE inbox_stored
 SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = ?2, erased_at = {now},
-    expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
+    digest = NULL, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = ?1;
 
 -- Inserts a stripped, erased row for each listed message that is processed and has no row in its
@@ -88,6 +89,18 @@ SELECT m.consumer, m.message_id, m.tenant_id, 'processed', '', x'', '{}', 1, {no
 FROM json_each(?1) AS g CROSS JOIN inbox_messages AS m ON m.consumer = g.value ->> 'consumer' AND {selective m.message_id = g.value ->> 'id'}
 WHERE m.state = 'p'
 ON CONFLICT (consumer, message_id) DO NOTHING;
+
+-- Removes the digests from the inbox rows of the listed messages.
+--
+-- Arguments: ?1 JSON array of {consumer, id}.
+--
+-- Like unstage_records in bulk.sql, it finds its rows again by age.
+-- name: erase_digests
+UPDATE inbox_messages INDEXED BY inbox_messages_age SET digest = NULL
+WHERE (recorded_at, rowid) IN (
+    SELECT m.recorded_at, m.rowid FROM json_each(?1) AS g
+    CROSS JOIN inbox_messages AS m ON m.consumer = g.value ->> 'consumer' AND {selective m.message_id = g.value ->> 'id'}
+    WHERE m.digest IS NOT NULL);
 
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --

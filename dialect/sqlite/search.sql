@@ -32,7 +32,7 @@ o.rejections, coalesce(o.last_error, ''), CASE WHEN {1} THEN coalesce(o.finished
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state NOT IN ('processed', 'canceled')
-                 AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) = 'p'
+                 AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND {same_message o}) = 'p'
             THEN 'processed' ELSE o.state END,
        {progress NOT o.stripped}
 FROM inbox_stored AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;

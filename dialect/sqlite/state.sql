@@ -68,3 +68,15 @@ SELECT seq FROM inbox_stored INDEXED BY inbox_stored_finished WHERE state = 'can
 -- name: inbox_originals
 WITH RECURSIVE {queues}
 SELECT o.seq FROM queues AS k CROSS JOIN inbox_stored AS o WHERE k.name LIKE '% (as it was %' AND {by_index o} AND o.consumer = k.name;
+
+-- Returns the sequence numbers of those dead or retrying rows whose ID a different message has taken.
+-- That message has an inbox row, or is in the retry queue.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: inbox_displaced
+SELECT o.seq FROM inbox_stored AS o
+WHERE {listed ?1} AND (o.state = 'dead' OR {is_retry_queue o.consumer})
+  AND coalesce(
+      (SELECT NOT ({same_message o}) FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id),
+      (SELECT NOT ({same_message o}) FROM inbox_stored AS m
+       WHERE m.consumer = {retry_queue o.consumer} AND m.message_id = o.message_id));

@@ -101,6 +101,8 @@ func Find(t *testing.T, h FindHarness) {
 		nameThatLooksLikeACopyStays(t, in)
 	})
 
+	runDigestCases(t, h)
+
 	t.Run("B10_EditedMessageIsPublished", func(t *testing.T) {
 		_, out := h.New(t)
 		editedMessageIsPublished(t, out)

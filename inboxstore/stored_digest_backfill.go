@@ -1,0 +1,161 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A statement cannot compute a digest, so it takes a dead or retrying row without one for a different message than an
+// inbox row with one. Such a row would stay listed after its duplicate has succeeded. The purge therefore stores the
+// missing digests.
+//
+// No index finds these rows, so each store reads all dead and retrying rows once, a few pages with each purge. After
+// that, it reads only the rows that have died since. They include those of an earlier release that is still running.
+
+const (
+	maxBackfillPageSize = 500
+	maxBackfillPages    = 20 // the most pages that one purge reads, of dead and of retrying rows each
+	backfillTxSize      = 50 // the most rows that one transaction locks
+)
+
+// digestBackfill holds the position up to which a store has supplied missing digests. The zero value is the start.
+type digestBackfill struct {
+	mu sync.Mutex
+
+	// diedAt, in microseconds since the Unix epoch, and deadSeq identify the last dead row that was read.
+	diedAt, deadSeq int64
+
+	// retryQueue and retryID identify the last retrying row that was read.
+	retryQueue, retryID string
+	hasReadRetries      bool
+}
+
+// advance stores the missing digests in the next pages, of at most limit rows each. It does nothing while another call
+// is running.
+func (b *digestBackfill) advance(ctx context.Context, db *sqlrun.Runner, limit int) error {
+	if !b.mu.TryLock() {
+		return nil
+	}
+	defer b.mu.Unlock()
+
+	pageSize := min(limit, maxBackfillPageSize)
+	if err := b.advanceInDead(ctx, db, pageSize); err != nil {
+		return err
+	}
+	if b.hasReadRetries {
+		return nil
+	}
+	return b.advanceInRetries(ctx, db, pageSize)
+}
+
+// scannedRow is a row of the statement scan_dead or scan_retries.
+type scannedRow[Position any] struct {
+	position    Position
+	seq         int64
+	lacksDigest bool
+}
+
+func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, pageSize int) error {
+	for range maxBackfillPages {
+		page, err := backfillPage[int64](ctx, db, "scan_dead", b.diedAt, b.deadSeq, pageSize)
+		if err != nil {
+			return err
+		}
+
+		if len(page) > 0 {
+			last := page[len(page)-1]
+			b.diedAt = last.position
+			b.deadSeq = last.seq
+		}
+		if len(page) < pageSize {
+			break
+		}
+	}
+
+	return nil
+}
+
+func (b *digestBackfill) advanceInRetries(ctx context.Context, db *sqlrun.Runner, pageSize int) error {
+	queues, err := sqlrun.AllInNewTx(ctx, db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
+	if err != nil {
+		return err
+	}
+
+	queues = slices.DeleteFunc(queues, func(queue string) bool { return !rowformat.IsRetryQueue(queue) || queue < b.retryQueue })
+	slices.Sort(queues)
+
+	for pages := 0; len(queues) > 0; pages++ {
+		if queues[0] != b.retryQueue {
+			b.retryQueue = queues[0]
+			b.retryID = ""
+		}
+		if pages == maxBackfillPages {
+			return nil
+		}
+
+		page, err := backfillPage[string](ctx, db, "scan_retries", b.retryQueue, b.retryID, pageSize)
+		if err != nil {
+			return err
+		}
+
+		if len(page) < pageSize {
+			queues = queues[1:]
+		} else {
+			b.retryID = page[len(page)-1].position
+		}
+	}
+
+	b.hasReadRetries = true
+	return nil
+}
+
+// backfillPage stores the missing digests of the rows that a scan statement returns, and returns those rows.
+func backfillPage[Position any](ctx context.Context, db *sqlrun.Runner, statement string, args ...any) ([]scannedRow[Position], error) {
+	scanRow := func(scan sqlrun.Scan) (row scannedRow[Position], err error) {
+		err = scan(&row.position, &row.seq, &row.lacksDigest)
+		return row, err
+	}
+	page, err := sqlrun.AllInNewTx(ctx, db, statement, args, scanRow, uow.ReadOnly())
+	if err != nil {
+		return nil, err
+	}
+
+	var lacking []int64
+	for _, row := range page {
+		if row.lacksDigest {
+			lacking = append(lacking, row.seq)
+		}
+	}
+
+	for seqs := range slices.Chunk(lacking, backfillTxSize) {
+		if err := storeMissingDigests(ctx, db, seqs); err != nil {
+			return nil, err
+		}
+	}
+
+	return page, nil
+}
+
+// storeMissingDigests stores the digests of the given rows in a separate transaction. It skips a row that is running or
+// locked, because such a row is about to change anyway.
+func storeMissingDigests(ctx context.Context, db *sqlrun.Runner, seqs []int64) error {
+	return db.InNewTx(ctx, func(ctx context.Context) error {
+		locked, err := sqlrun.All(ctx, db, "lock_idle", []any{seqList(seqs...)}, sqlrun.Column[int64])
+		if err != nil {
+			return err
+		}
+
+		for _, seq := range locked {
+			if _, err := storeMissingDigest(ctx, db, seq); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, uow.At(sql.LevelReadCommitted))
+}
