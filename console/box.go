@@ -189,7 +189,8 @@ func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messa
 		d.Metadata = metadataWithoutInternalEntry(d)
 	}
 
-	return d, nil
+	d.displaced, err = b.isDisplaced(ctx, d.row)
+	return d, err
 }
 
 // readRows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
 // The console identifies a message by its number, but the stores cancel and reschedule by consumer or topic and
@@ -93,6 +94,8 @@ func (b *box) changeByID(ctx context.Context, seq int64, participle string,
 	why := tooLateReason(d.ActionState())
 	if d.IsOriginal() {
 		why = "it is the original of an edited message"
+	} else if d.displaced && d.Cancelable() {
+		why = msgstate.DisplacedRetry
 	} else if d.Cancelable() {
 		result, err := change(ctx, cmp.Or(d.Consumer(), d.Topic), d.MessageID)
 		if err != nil {

@@ -101,6 +101,12 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 
 	var seqs []int64
 	err = c.scanInSteps(counting, o.box, t, f, s, func(found []row, end cursor) (bool, error) {
+		if o.Name == "replay" {
+			if err := o.box.markDisplaced(counting, found); err != nil {
+				return false, err
+			}
+		}
+
 		rows, skipped := o.withoutReused(o.keepConfirmedRows(found))
 		count.add(rows)
 		seqs = appendNumbers(seqs, rows)

@@ -69,6 +69,9 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 				}
 			}
 
+			if err := b.markDisplaced(ctx, p.Rows); err != nil {
+				return err
+			}
 			if err := b.fillHolds(ctx, p.Rows); err != nil {
 				return err
 			}

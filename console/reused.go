@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
@@ -12,11 +13,39 @@ import (
 //
 // A "reused-" row is a dead inbox message whose payload arrived with the ID of another message. The inbox stores
 // it under a generated ID with that prefix. It may be a separate event, or only a producer's retry, and the
-// library cannot tell which.
+// library cannot tell which. A displaced dead message, whose ID a different message has taken, is treated alike.
 
-// Reused reports whether r is a dead inbox message with a "reused-" ID. Only an inbox row has a Queue.
+// Reused reports whether r is a dead inbox message with a "reused-" ID, or a displaced one. Only an inbox row has a
+// Queue.
 func (r row) Reused() bool {
-	return r.Queue != "" && r.State == "dead" && rowformat.IsReused(r.MessageID)
+	return r.Queue != "" && r.State == "dead" && (rowformat.IsReused(r.MessageID) || r.displaced)
+}
+
+// markDisplaced sets the field displaced in the dead rows of the inbox.
+func (b *box) markDisplaced(ctx context.Context, rows []row) error {
+	var dead []int64
+	for _, r := range rows {
+		if r.Queue != "" && r.State == "dead" {
+			dead = append(dead, r.Seq)
+		}
+	}
+
+	displaced, err := b.stateReader.Displaced(b.statements.DetachUnlessShared(ctx), dead)
+	for i, r := range rows {
+		rows[i].displaced = displaced[r.Seq]
+	}
+	return err
+}
+
+// isDisplaced reports whether r is a dead or retrying inbox message whose ID a different message has taken.
+func (b *box) isDisplaced(ctx context.Context, r row) (bool, error) {
+	isDeadOrRetrying := r.Queue != "" && (r.State == "dead" || rowformat.IsRetryQueue(r.Queue))
+	if !isDeadOrRetrying {
+		return false, nil
+	}
+
+	displaced, err := b.stateReader.Displaced(b.statements.DetachUnlessShared(ctx), []int64{r.Seq})
+	return displaced[r.Seq], err
 }
 
 // countReused returns the number of "reused-" rows among rows if the action is Replay, and 0 for any other action.

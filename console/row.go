@@ -23,6 +23,7 @@ type row struct {
 	Match *matchExcerpt // where a search matched the content; set by searcher.keepMatches
 
 	scanIndex        int  // which scan found the row, if its list has several; see chainScans
+	displaced        bool // a different message has taken the ID; set by markDisplaced and readMessage
 	hasFailureRecord bool // the stored message also has a row in the table of failed deliveries
 }
 

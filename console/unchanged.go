@@ -103,7 +103,7 @@ func (c *console) unchangedSentence(ctx context.Context, b *box, a action, seq i
 // or "running" instead.
 func (c *console) actualState(ctx context.Context, b *box, d messageDetail) string {
 	state := d.ActionState()
-	if b != c.inbox || (state != "dead" && state != "retrying") {
+	if b != c.inbox || d.displaced || (state != "dead" && state != "retrying") {
 		return state
 	}
 

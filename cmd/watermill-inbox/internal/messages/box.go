@@ -78,8 +78,14 @@ func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmen
 	consumer, hasSuffix := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
 	isOriginal := hasSuffix && row.State == "processed"
 
+	displaced, err := displacedAmong(ctx, db, seq)
+	if err != nil {
+		return amendmentTarget{seq: seq}, err
+	}
+
 	return amendmentTarget{
 		seq:               seq,
+		isDisplaced:       displaced[seq],
 		consumerOrTopic:   consumer,
 		messageID:         row.MessageID,
 		isOriginalVersion: isOriginal,

@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
 // amendmentsJSON is the output of cancel and reschedule.
@@ -128,8 +129,11 @@ func cancelOrReschedule(
 
 // canPassToStore reports whether t is passed to the store, which decides whether the change is in time. A message that
 // was not found is not passed. Neither is the saved original version of an edited message: the store selects by ID,
-// which both versions share, so it would change the new version instead.
-func (t amendmentTarget) canPassToStore() bool { return t.finding.State != "" && !t.isOriginalVersion }
+// which both versions share, so it would change the new version instead. The same goes for a message whose ID a
+// different message has taken.
+func (t amendmentTarget) canPassToStore() bool {
+	return t.finding.State != "" && !t.isOriginalVersion && !t.isDisplaced
+}
 
 // confirm lists the messages with their states, and asks for confirmation. For reschedule, it also sets a.due to the
 // result of due, so that the stored time is the one that the prompt showed. due is nil for cancel.
@@ -271,6 +275,8 @@ func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, chang
 		return "not found"
 	case t.isOriginalVersion:
 		return "not " + a.participle + ", because this is the original version of an edited message"
+	case t.isDisplaced && result.State != inbox.StateDead:
+		return "not " + a.participle + ", because " + msgstate.DisplacedRetry
 	case changed && a.verb == "cancel":
 		return state
 	case changed:

@@ -23,6 +23,7 @@ type amendmentTarget struct {
 	seq                        int64 // 0 if the message was selected by ID
 	consumerOrTopic, messageID string
 	isOriginalVersion          bool // the row is the original version of an edited message
+	isDisplaced                bool // a different message has taken the row's ID
 	// finding is the state of the message. Its State is empty if the message was not found.
 	finding inbox.Finding
 }
@@ -178,10 +179,10 @@ func (t *amendmentTarget) loadFinding(
 
 	nameOf := func(f inbox.Finding) string { return cmp.Or(f.Consumer, f.Topic) }
 
-	// An edited message shares its ID with its saved original versions. If t is such a version, keep only its own row.
-	// Otherwise drop the original versions, which have StateEdited.
+	// An edited message shares its ID with its saved original versions. If t is such a version, or a different
+	// message has taken its ID, keep only its own row. Otherwise drop the original versions, which have StateEdited.
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
-		if t.isOriginalVersion {
+		if t.isOriginalVersion || t.isDisplaced {
 			return f.Seq != t.seq
 		}
 		return f.State == inbox.StateEdited

@@ -274,6 +274,22 @@ func currentFinding(ctx context.Context, db *database.DB, row inbox.Finding) (in
 	}
 
 	found, err := findWithoutReused(ctx, db.Inbox, lookup)
+	if err != nil {
+		return inbox.Finding{}, err
+	}
+
+	// If Find reports the row beside a finding without a number, that finding may be of a different message.
+	isRow := func(f inbox.Finding) bool { return f.Seq == row.Seq }
+	if i := slices.IndexFunc(found, isRow); i > 0 {
+		displaced, err := displacedAmong(ctx, db, row.Seq)
+		if err != nil {
+			return inbox.Finding{}, err
+		}
+		if displaced[row.Seq] {
+			return found[i], nil
+		}
+	}
+
 	for _, f := range found {
 		// A finding without a number describes a delivery from the broker, whose state replaces that of the stored
 		// row. The original version of an edited message is only a record, which no delivery changes.
@@ -285,5 +301,5 @@ func currentFinding(ctx context.Context, db *database.DB, row inbox.Finding) (in
 		}
 	}
 
-	return inbox.Finding{}, err
+	return inbox.Finding{}, nil
 }

@@ -106,13 +106,18 @@ func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 func deadLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+
+		displaced, err := displacedAmong(ctx, db, mapSlice(rows, func(row inboxstore.DeadRow) int64 { return row.Seq })...)
 		return mapSlice(rows, func(row inboxstore.DeadRow) rowStatus {
 			return rowStatus{
 				seq:          row.Seq,
 				consumer:     row.Consumer,
 				state:        stateDead,
 				storedAsDead: true,
-				reused:       rowformat.IsReused(row.Envelope.Message.UUID),
+				reused:       rowformat.IsReused(row.Envelope.Message.UUID) || displaced[row.Seq],
 			}
 		}), err
 	}

@@ -3,6 +3,7 @@ package messages
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
@@ -58,8 +59,8 @@ type rowStatus struct {
 	// hasFailedAttempt reports whether the row has a failed attempt since it was stored, replayed or requeued.
 	hasFailedAttempt bool
 	erased           bool
-	// reused reports whether the row is an inbox row whose ID starts with "reused-". Such a row holds a payload that
-	// arrived with the ID of another message.
+	// reused reports whether the row is an inbox row whose ID starts with "reused-", or a dead one whose ID a
+	// different message has taken. Such a row holds a payload that arrived with the ID of another message.
 	reused bool
 }
 
@@ -260,6 +261,16 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		if err != nil {
 			return s, err
 		}
+	}
+
+	// The other findings of a displaced row belong to the message that has taken its ID.
+	displaced, err := displacedAmong(ctx, db, seq)
+	if err != nil {
+		return s, err
+	}
+	if displaced[seq] {
+		s.reused = true
+		found = slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.Seq != seq })
 	}
 
 	now := time.Now()
