@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
@@ -143,9 +144,7 @@ func (s *sqlDedup) queryHistories(ctx context.Context, statement string, keys []
 
 		if metadata != nil { // an earlier release has stored the row without a digest
 			msg, origin := rowformat.Parse(queue, entry.key.MessageID, payload, *metadata)
-			if !origin.Edited {
-				entry.key.Digest = knownid.Digest(entry.key.MessageID, msg.Payload, msg.Metadata)
-			}
+			entry.key = ident.Copy{Origin: origin, Key: entry.key, Message: msg}.KeyWithDigest()
 		}
 
 		entries[slot] = append(entries[slot], entry)

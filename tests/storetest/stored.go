@@ -126,6 +126,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B7_IgnoredMessageFreesItsIDAndKey", run: ignoredMessageFreesItsIDAndKey},
 		{name: "B7_IgnoredMessageIsAcceptedAgain", run: ignoredMessageIsAcceptedAgain},
 		{name: "B7_HistoryShowsWhetherAMessageMustRun", run: historyShowsWhetherAMessageMustRun},
+		{name: "B7_HistoryComparesARowWithoutADigest", run: historyComparesARowWithoutADigest, omit: !h.Features.SQL},
 		{name: "B7_ExpiredLeaseIsGivenUp", run: expiredLeaseIsGivenUp, omit: !h.Features.SQL},
 		{name: "B7_PageOfExpiredLeasesIsGivenUp", run: pageOfExpiredLeasesIsGivenUp, omit: !h.Features.SQL},
 		{name: "B7_GivenUpMessagesGetTheirOwnErrors", run: givenUpMessagesGetTheirOwnErrors, omit: !h.Features.SQL},

@@ -129,3 +129,26 @@ func historyShowsWhetherAMessageMustRun(t *testing.T, b *storedBench) {
 
 	require.Equal(t, wanted, b.dropIgnored(t, len(keys), keys...))
 }
+
+func historyComparesARowWithoutADigest(t *testing.T, b *storedBench) {
+	store := storeapi.InboxOf(b.StoredStore)
+	dead := inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "in", Payload: []byte("refund"), Error: "failed", Attempts: 1}
+	require.NoError(t, store.Bury(t.Context(), dead, delivery.Details{Origin: rowformat.Origin{Broker: true}, UUID: "a"}))
+
+	err := b.work.Do(t.Context(), func(ctx context.Context) error {
+		conn, err := b.work.Conn(ctx)
+		require.NoError(t, err)
+		_, err = conn.Exec(ctx, "UPDATE inbox_stored SET digest = NULL WHERE seq > 0")
+		return err
+	})
+	require.NoError(t, err)
+
+	for payload, mustRun := range map[string]bool{"refund": true, "shipment": false} {
+		key := plainKey("a")
+		key.Digest = knownid.Digest("a", []byte(payload), nil)
+
+		history, err := store.ReadHistory(t.Context(), key)
+		require.NoError(t, err)
+		require.Equal(t, mustRun, history.MustRun, payload)
+	}
+}
