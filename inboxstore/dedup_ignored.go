@@ -87,26 +87,21 @@ func (s sqlProtocol) DropIgnored(ctx context.Context, keys []inbox.Key) ([]deliv
 		return nil, err
 	}
 
-	histories, err := s.dedup.dropIgnored(ctx, keys)
-	if err != nil {
-		return nil, wrap("delete ignored messages", err)
-	}
-
-	if err := s.queue.intakes.deleteInboxRowsOf(ctx, keys); err != nil {
-		return nil, wrap("delete ignored messages in their intakes", err)
-	}
-
-	return histories, nil
+	var histories []delivery.History
+	err := s.db.WithoutScansThenRestore(func(ctx context.Context) (err error) {
+		histories, err = s.dedup.dropIgnored(ctx, keys)
+		if err != nil {
+			return err
+		}
+		return s.queue.intakes.deleteInboxRowsOf(ctx, keys)
+	})(ctx)
+	return histories, wrap("delete ignored messages", err)
 }
 
 // dropIgnored deletes the inbox rows of keys, and the stored rows of those that Accept stored.
-func (s *sqlDedup) dropIgnored(ctx context.Context, keys []inbox.Key) (histories []delivery.History, err error) {
+func (s *sqlDedup) dropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error) {
 	if s.db.Has("drop_ignored") {
-		err = s.db.WithoutScansIfSmall(ctx, "before_drop_ignored", func() (err error) {
-			histories, err = s.queryHistories(ctx, "drop_ignored", keys)
-			return err
-		})
-		return histories, err
+		return s.queryHistories(ctx, "drop_ignored", keys)
 	}
 
 	// SQLite needs a statement for each table.
@@ -182,22 +177,15 @@ func (s *sqlDedup) ignoredArgs(keys []inbox.Key) []any {
 // deleteInboxRowsOf deletes the inbox rows that the accepted messages among keys have in their intakes, which would
 // skip a resend.
 func (s sqlIntakes) deleteInboxRowsOf(ctx context.Context, keys []inbox.Key) error {
-	var intakes []*rowformat.Intake
 	for _, key := range keys {
-		if claim := acceptedClaim(s.db.Work(), key); claim != nil && claim.stored.Intake.HasRow() {
-			intakes = append(intakes, claim.stored.Intake)
+		claim := acceptedClaim(s.db.Work(), key)
+		if claim == nil {
+			continue
 		}
-	}
-	if len(intakes) == 0 {
-		return nil
-	}
 
-	return s.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		for _, in := range intakes {
-			if err := s.deleteInboxRow(ctx, in); err != nil {
-				return err
-			}
+		if err := s.deleteInboxRow(ctx, claim.stored.Intake); err != nil {
+			return err
 		}
-		return nil
-	})(ctx)
+	}
+	return nil
 }

@@ -28,17 +28,16 @@ WHERE stored.state IN ('accepted', 'leased', 'dead')
 -- part: ignored
 ROWS FROM (json_to_recordset($2::text::json) AS (id text, seq bigint)) WITH ORDINALITY AS g(id, seq, n)
 
--- name: before_drop_ignored
-{while_small 48, ARRAY['inbox_messages', 'inbox_stored']};
-
 -- Like read_history, but also deletes the rows of inbox_messages and inbox_stored that the
--- transaction has marked as processed for the messages.
+-- transaction has marked as processed for the messages. It runs after use_indexes.
 -- name: drop_ignored
-WITH inbox_rows AS (
-    DELETE FROM inbox_messages AS m USING {ignored}
-    WHERE m.consumer = ANY (ARRAY[$1::text]) AND m.message_id = ANY (ARRAY[g.id]) AND (m.state = 'p') IS TRUE
+WITH listed AS MATERIALIZED (
+    SELECT $1::text AS consumer, g.id, g.seq FROM {ignored}
+), inbox_rows AS (
+    DELETE FROM inbox_messages AS m USING listed
+    WHERE m.consumer = ANY (ARRAY[listed.consumer]) AND m.message_id = listed.id AND (m.state = 'p') IS TRUE
 ), stored_rows AS (
     DELETE FROM inbox_stored AS o
-    WHERE o.seq = ANY (ARRAY(SELECT g.seq FROM {ignored} WHERE g.seq > 0)) AND (o.state = 'processed') IS TRUE
+    WHERE o.seq = ANY (ARRAY(SELECT seq FROM listed WHERE seq > 0)) AND (o.state = 'processed') IS TRUE
 )
 {history};

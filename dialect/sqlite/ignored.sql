@@ -12,9 +12,14 @@ SELECT g.key + 1, o.must_run, o.state, o.consumer, o.tenant_id, o.digest,
 FROM (SELECT ?1 AS name UNION ALL SELECT {retry_queue ?1}) AS q CROSS JOIN json_each(?2) AS g CROSS JOIN inbox_stored AS o
 WHERE o.consumer = q.name AND {selective o.message_id = g.value ->> 'id'} AND +o.state IN ('accepted', 'leased', 'dead');
 
+-- It finds its rows again by age, like unstage_records in bulk.sql.
 -- name: delete_ignored_inbox_rows
-DELETE FROM inbox_messages
-WHERE consumer = ?1 AND {selective message_id IN (SELECT g.value ->> 'id' FROM json_each(?2) AS g)} AND +state = 'p';
+DELETE FROM inbox_messages INDEXED BY inbox_messages_age
+WHERE (recorded_at, rowid) IN (SELECT {of_ignored recorded_at}, {of_ignored rowid} FROM json_each(?2) AS g) AND +state = 'p';
+
+-- The column {1} of the inbox row of the message g.
+-- part: of_ignored
+(SELECT m.{1} FROM inbox_messages AS m WHERE m.consumer = ?1 AND m.message_id = g.value ->> 'id')
 
 -- name: delete_ignored_stored_rows
 DELETE FROM inbox_stored AS o

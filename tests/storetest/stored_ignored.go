@@ -135,13 +135,7 @@ func historyComparesARowWithoutADigest(t *testing.T, b *storedBench) {
 	dead := inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "in", Payload: []byte("refund"), Error: "failed", Attempts: 1}
 	require.NoError(t, store.Bury(t.Context(), dead, delivery.Details{Origin: rowformat.Origin{Broker: true}, UUID: "a"}))
 
-	err := b.work.Do(t.Context(), func(ctx context.Context) error {
-		conn, err := b.work.Conn(ctx)
-		require.NoError(t, err)
-		_, err = conn.Exec(ctx, "UPDATE inbox_stored SET digest = NULL WHERE seq > 0")
-		return err
-	})
-	require.NoError(t, err)
+	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET digest = NULL WHERE seq > 0`))
 
 	for payload, mustRun := range map[string]bool{"refund": true, "shipment": false} {
 		key := plainKey("a")
