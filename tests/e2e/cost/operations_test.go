@@ -14,7 +14,7 @@ import (
 const page = 5
 
 // operations run while no filled message is due. They leave no due message behind.
-var operations = slices.Concat(inboxOperations, ignoredOperations, bulkOperations, outboxOperations, shortcutOperations, readOperations, searchOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations, throttleOperatorOperations)
+var operations = slices.Concat(inboxOperations, ignoredOperations, digestOperations, bulkOperations, outboxOperations, shortcutOperations, readOperations, searchOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations, throttleOperatorOperations)
 
 // inHandlers holds the operations that run statements without the library's planner settings. Only
 // those statements can get custom plans.
