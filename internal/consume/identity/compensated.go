@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
@@ -56,17 +55,4 @@ func (c *Compensated) AsFirst() delivery.First {
 // compensated one keeps its ID.
 func (c *Compensated) ConflictsWith(key inbox.Key) bool {
 	return knownid.Judge(knownid.Earlier{Key: c.Key}, key) == knownid.Conflict
-}
-
-// IsIDReusedBy reports whether a different message has arrived with the ID of c. Skipping that message would lose it,
-// so it is stored as a "reused-" dead letter. If both messages have idempotency keys, the keys decide whether they
-// differ. Otherwise the payloads decide, unless the dead letter is edited.
-func (c *Compensated) IsIDReusedBy(key inbox.Key, payload []byte) bool {
-	if key.MessageID != c.Key.MessageID {
-		return false
-	}
-	if key.IdempotencyKey != "" && c.Key.IdempotencyKey != "" {
-		return !sameIdempotencyKey(key, c.Key)
-	}
-	return !c.Edited && !bytes.Equal(payload, c.Payload)
 }

@@ -30,10 +30,7 @@ const (
 
 // ReusedID returns the ID under which the message of key is stored if a different message has its ID. key must have its
 // Digest.
-func ReusedID(key inbox.Key, payload ...[]byte) string {
-	if len(payload) > 0 {
-		return reusedIDWith(key, string(payload[0]))
-	}
+func ReusedID(key inbox.Key) string {
 	return reusedIDWith(key, fmt.Sprintf("%d\x00%s", key.Digest, key.Tenant))
 }
 
