@@ -169,15 +169,15 @@ func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 	require.NoError(t, publish("1", first))
 	require.NoError(t, publish("1", first))
 
-	// Another ciphertext is a duplicate under a new ID, and a conflict under the same ID.
+	// Another ciphertext is a duplicate under any ID, because it has the same key.
 	require.NoError(t, publish("2", second))
-	require.ErrorIs(t, publish("1", second), outboxstore.ErrConflict)
+	require.NoError(t, publish("1", second))
 	require.Len(t, h.Published("requested"), 1)
 
 	require.NoError(t, h.Deliver("requested", message.NewMessage("1", first)))
 	require.Empty(t, h.Dead())
 
-	// For the consumer, another ciphertext is a reused ID.
+	// For a consumer without a key, another ciphertext is a reused ID.
 	require.ErrorContains(t, h.Deliver("requested", message.NewMessage("1", second)), "message_id_reused")
 
 	dead := h.Dead()

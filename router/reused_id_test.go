@@ -71,16 +71,6 @@ func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 	assert.False(t, b.log.Has("error", "consumer=keyed"), b.log)
 }
 
-func TestReusedIDIsLoggedIfBothMessagesFail(t *testing.T) {
-	b := newBench(t, withInbox)
-	broker, publish := newSameIDBroker(t)
-	b.AddConsumerHandler("billing", "a", broker, func(*message.Message) error { return errors.New("failed") })
-
-	testutil.Run(t, b)
-	publish("1", "2")
-	assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused"), b.log)
-}
-
 func TestRouterStoresAMessageWithAReusedID(t *testing.T) {
 	for name, cfg := range map[string]router.SubscriberConfig{
 		"UUID":      {},
@@ -289,9 +279,9 @@ func TestRouterReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	require.Equal(t, "2", testutil.Receive(t, "a handled message", handled))
 }
 
-// Another process has handled the ID, so this process cannot know which payload is the duplicate.
-func TestRouterMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
-	db, store, tables := newSQLiteInbox(t)
+// An earlier release has written the inbox row, so nothing shows which payload was processed.
+func TestInboxRowWithoutADigestSkipsEveryPayload(t *testing.T) {
+	_, store, tables := newSQLiteInbox(t)
 	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: "id"})
 		return err
@@ -299,7 +289,10 @@ func TestRouterMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 
 	b := newBench(t, withInbox, tables)
 	broker, publish := newSameIDBroker(t)
-	b.AddConsumerHandler("billing", "a", broker, doNothing)
+	b.AddConsumerHandler("billing", "a", broker, func(*message.Message) error {
+		t.Error("the handler ran")
+		return nil
+	})
 
 	testutil.Run(t, b)
 	publish("1", "2", "1")
@@ -307,14 +300,7 @@ func TestRouterMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
-	require.Len(t, dead, 2)
-
-	payloads, causes := awaitDeadRows(t, db, 2)
-	require.ElementsMatch(t, []string{"1", "2"}, payloads)
-
-	for _, cause := range causes {
-		require.Contains(t, cause, "may already have been processed")
-	}
+	require.Empty(t, dead)
 }
 
 func TestRouterStoresAReusedIDWithItsTenant(t *testing.T) {

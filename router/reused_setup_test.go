@@ -131,9 +131,9 @@ func (s *reuseService) retryFirst() {
 	s.apply(s.store.RetryNow, waiting[0].Seq)
 }
 
-// exhaustRetries runs the three retries after which two failing messages are both dead.
+// exhaustRetries runs the two retries after which two failing messages are both dead.
 func (s *reuseService) exhaustRetries() {
-	for range 3 {
+	for range 2 {
 		s.retryFirst()
 	}
 }

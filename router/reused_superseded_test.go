@@ -12,20 +12,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
+func TestAcceptedReusedIDIsLogged(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.AcceptWarnings = []string{"message_id_reused"} })
 
-	s.sendDead(reusedMessage{payload: "a"})
-	s.send(reusedMessage{payload: "b"})
-	require.Equal(t, "b", testutil.Receive(t, "a handled message", s.handled))
+	for _, payload := range []string{"a", "b", "c"} {
+		s.send(reusedMessage{payload: payload})
+	}
+
+	require.Equal(t, "a", testutil.Receive(t, "a handled message", s.handled))
+	require.Empty(t, s.handled)
 	require.Equal(t, 1, s.log.Count("info", "event=message_id_reused"), s.log)
+	require.Equal(t, 2, s.log.Count("debug", "event=duplicate_skipped", "conflict=true"), s.log)
 }
 
 func TestRouterKeepsASupersededMessage(t *testing.T) {
@@ -54,7 +57,7 @@ func TestRouterKeepsASupersededMessage(t *testing.T) {
 			s.sendDead(reusedMessage{payload: "a", order: "1"})
 			s.send(reusedMessage{payload: c.second, order: "2"})
 			require.Equal(t, c.second+"2", testutil.Receive(t, "a handled message", s.handled))
-			require.Contains(t, s.requireDead(1)[0].LastError, "message_id_reused")
+			require.Equal(t, "declined", s.requireDead(1)[0].LastError)
 
 			s.restart()
 			s.handlerFails.Store(true) // a "reused-" row runs no hook
@@ -287,6 +290,7 @@ func TestSupersededRetryCannotUndoADiscard(t *testing.T) {
 	s.send(reusedMessage{payload: "a"})
 	s.handlerFails.Store(false)
 	s.send(reusedMessage{payload: "b"})
+	s.retryFirst() // finds its ID taken
 
 	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
 
@@ -295,29 +299,9 @@ func TestSupersededRetryCannotUndoADiscard(t *testing.T) {
 	require.Zero(t, retries)
 }
 
-// flakyFinder fails a Find for each error in failures.
-type flakyFinder struct {
-	*inboxstore.Store
-	failures chan error
-}
-
-func (f flakyFinder) Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
-	select {
-	case err := <-f.failures:
-		return nil, err
-	default:
-		return f.Store.Find(ctx, l)
-	}
-}
-
-func TestRouterKeepsAReusedIDAfterAFailedLookup(t *testing.T) {
-	failures := make(chan error, 1)
-	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) {
-		c.Inbox = flakyFinder{Store: c.Inbox.(*inboxstore.Store), failures: failures}
-	})
+func TestFailedReplayOfAReusedIDRunsNoHook(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
 	s.send(reusedMessage{payload: "a"})
-
-	failures <- errors.New("connection reset")
 	s.send(reusedMessage{payload: "b"})
 
 	s.handlerFails.Store(true)

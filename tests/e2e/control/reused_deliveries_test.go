@@ -43,7 +43,6 @@ type reuseOperator interface {
 	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
 	ReadDead(context.Context, int64) (inboxstore.DeadRow, error)
 	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
-	RetryAllNow(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
 	AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error)
 	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
 }
@@ -329,19 +328,18 @@ func TestRetryWhoseIDIsTakenBecomesDead(t *testing.T) {
 	onReuseConsumers(t, func(t *testing.T, c *reuseConsumer) {
 		early := sameID{payload: "early"}
 		c.forbidDeadHook()
+		c.router.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{50 * time.Millisecond}, MaxAttempts: -1}
 		c.isEarly.Store(true)
 		c.restart()
 		c.deliver(early)
 
 		c.restart()
 		c.deliver(placedOrder)
-		c.isEarly.Store(false)
-		_, err := c.operator.RetryAllNow(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
 
 		testutil.EventuallyEqual(t, "the dead letter", 1, func() int { return len(c.dead()) })
 		require.Equal(t, []sameID{placedOrder}, c.handled())
 
+		c.isEarly.Store(false)
 		c.replayAll(2)
 		require.Equal(t, []sameID{placedOrder, early}, c.handled())
 	})

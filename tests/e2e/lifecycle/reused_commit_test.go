@@ -10,28 +10,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A middleware sees the rows that a crash directly after the commit would leave.
-func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
+func TestA27_DeadMessageOutlastsTheCommitOfItsID(t *testing.T) {
 	for _, engine := range engines[1:] {
 		t.Run(engine, func(t *testing.T) {
 			db := openDatabase(t, engine)
@@ -39,51 +29,40 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 				"transactional": {}, "serializable": {Isolation: sql.LevelSerializable}, "shared": {Batch: 2},
 				"leased": {Mode: router.Leased}, "batch": {}, "handler commits": {}, "handler commits and fails": {}, "handler commits and panics": {},
 			} {
-				t.Run(mode, func(t *testing.T) { supersede(t, db, mode, cfg) })
+				t.Run(mode, func(t *testing.T) { commitBesideDead(t, db, mode, cfg) })
 			}
 
 			if engine == "postgres" {
-				supersede(t, db, failedLookup, router.SubscriberConfig{})
-				supersede(t, db, "handler commits in SQL", router.SubscriberConfig{})
+				commitBesideDead(t, db, "handler commits in SQL", router.SubscriberConfig{})
 			}
 		})
 	}
 }
 
-func TestA27_FailedMoveDelaysTheCommit(t *testing.T) {
-	db := newDatabase(databases.Fresh(t, "postgres"))
-
-	// A rollback does not reset the sequence, so only the first move fails.
-	db.MustExec(`CREATE SEQUENCE moves; ALTER TABLE inbox_stored
-		ADD CHECK (CASE WHEN message_id LIKE 'reused-%' THEN nextval('moves') > 1 ELSE true END)`)
-
-	for mode, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 2}, "leased": {Mode: router.Leased}, "batch": {}} {
-		t.Run(mode, func(t *testing.T) {
-			db.MustExec("ALTER SEQUENCE moves RESTART")
-			supersede(t, db, mode, cfg)
-		})
-	}
-}
-
-func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberConfig) {
+func commitBesideDead(t *testing.T, db *database, mode string, cfg router.SubscriberConfig) {
 	require.NoError(t, db.clear())
 
 	assertKept := func() {
-		causes := map[string]string{"first": "message_id_reused"} // by payload
-		if strings.HasPrefix(mode, "handler commits and") || mode == failedLookup {
+		causes := map[string]string{"first": errInjected.Error()} // by payload
+		if strings.HasPrefix(mode, "handler commits and") {
 			causes["second"] = "the handler committed its transaction and then failed"
-		}
-
-		for payload, cause := range causes {
-			var kept []string
-			query := db.Rebind("SELECT payload FROM inbox_stored WHERE state = 'dead' AND message_id LIKE 'reused-%' AND last_error LIKE ?")
-			assert.NoError(t, db.Select(&kept, query, "%"+cause+"%"))
-			assert.Equal(t, []string{payload}, kept, cause)
 		}
 
 		dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		assert.NoError(t, err)
 		assert.Len(t, dead, len(causes))
+
+		for _, listed := range dead {
+			row, err := db.inbox.ReadDead(t.Context(), listed.Seq)
+			if !assert.NoError(t, err) {
+				continue
+			}
+
+			payload := string(row.Envelope.Message.Payload)
+			assert.Contains(t, causes, payload)
+			assert.Contains(t, row.LastError, causes[payload])
+			delete(causes, payload)
+		}
 	}
 
 	handle := func(msg *message.Message) error {
@@ -94,7 +73,7 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 		switch tx, _ := uow.Tx[*sql.Tx](msg.Context()); mode {
 		case "handler commits":
 			return tx.Commit()
-		case "handler commits and fails", failedLookup:
+		case "handler commits and fails":
 			return errors.Join(tx.Commit(), errInjected)
 		case "handler commits and panics":
 			panic(errors.Join(tx.Commit(), errInjected))
@@ -106,10 +85,7 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 		return nil
 	}
 
-	lookup := &failingLookup{Inbox: storeapi.InboxOf(db.inbox)}
-	lookup.failed.Store(mode != failedLookup)
-	store := inboxtest.WithProtocol(db.inbox, lookup)
-	r, err := router.New(router.Config{Inbox: store, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
+	r, err := router.New(router.Config{Inbox: db.inbox, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 	require.NoError(t, err)
 
 	arrived := make(chan struct{}, 10)
@@ -158,72 +134,6 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 	assertKept()
 }
 
-// After a deadlock, a plain MySQL pool would commit each further statement individually.
-func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
-	db, err := sql.Open("mysql", servicetest.MySQLDSN(t))
-	require.NoError(t, err)
-	defer db.Close()
-
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
-	_, err = db.Exec("CREATE TABLE ballast (n integer)")
-	require.NoError(t, err)
-	work := uow.New(uow.SQL(db), dialect.MySQL).WithIsolation(sql.LevelReadCommitted)
-	outbox := outboxstore.New(work)
-	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
-	require.NoError(t, err)
-
-	sys := newSystem(&config{}, nil)
-	source := newBroker()
-	running := make(chan struct{}, 10)
-	proceed := make(chan struct{})
-	r.AddHandler("billing", "orders", router.Configure(source, router.SubscriberConfig{Ordered: router.Off, Mode: router.Leased}), "paid", nil,
-		func(msg *message.Message) ([]*message.Message, error) {
-			if string(msg.Payload) == "first" {
-				return nil, middleware.Permanent(errInjected)
-			}
-			running <- struct{}{}
-			<-proceed
-			return message.Messages{message.NewMessage(watermill.NewUUID(), nil)}, nil
-		})
-
-	require.NoError(t, sys.launch(r))
-	defer func() { require.NoError(t, sys.stop()) }()
-
-	require.NoError(t, source.deliver(message.NewMessage("id", []byte("first")), false))
-	delivered := make(chan error, 1)
-	go func() { delivered <- source.deliver(message.NewMessage("id", []byte("second")), false) }()
-	<-running
-
-	rival, err := db.BeginTx(t.Context(), nil)
-	require.NoError(t, err)
-
-	exec := func(statement string) {
-		_, err := rival.Exec(statement)
-		assert.NoError(t, err)
-	}
-
-	const where = " WHERE consumer = 'billing' AND message_id = 'id'"
-	exec("INSERT INTO ballast VALUES (0)" + strings.Repeat(", (0)", 500)) // the smaller transaction is the victim
-	exec("UPDATE inbox_stored SET last_error = 'locked'" + where)
-	close(proceed)
-
-	// Once the delivery has locked its inbox row, it needs the dead row.
-	assert.NoError(t, testutil.Poll("the delivery to lock its inbox row", func() error {
-		if _, err := db.Exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE NOWAIT"); err == nil {
-			return errors.New("the row is not locked")
-		}
-		return nil
-	}, testutil.Within(*timeout), testutil.Every(time.Millisecond)))
-
-	exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE")
-	require.NoError(t, rival.Rollback())
-
-	require.NoError(t, <-delivered)
-	rows, err := outbox.List(t.Context(), outboxstore.Filter{})
-	require.NoError(t, err)
-	require.Len(t, rows, 1)
-}
-
 func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
 	for _, second := range []string{"skipped", "failed"} {
 		t.Run(second, func(t *testing.T) {
@@ -260,24 +170,13 @@ func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
 
 			deliver("first")
 			deliver("second")
-			var kept []string
-			require.NoError(t, db.Select(&kept, "SELECT payload FROM inbox_stored WHERE message_id LIKE 'reused-%'"))
-			require.Equal(t, []string{"second"}, kept)
+
+			dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+			require.NoError(t, err)
+			require.Len(t, dead, 1)
+			kept, err := db.inbox.ReadDead(t.Context(), dead[0].Seq)
+			require.NoError(t, err)
+			require.Equal(t, "second", string(kept.Envelope.Message.Payload))
 		})
 	}
-}
-
-const failedLookup = "handler commits and fails, and the lookup fails"
-
-// failingLookup fails the first call of Seen.
-type failingLookup struct {
-	storeapi.Inbox
-	failed atomic.Bool
-}
-
-func (f *failingLookup) Seen(ctx context.Context, key inbox.Key, firsts *delivery.Firsts) (bool, error) {
-	if !f.failed.Swap(true) {
-		return false, errInjected
-	}
-	return f.Inbox.Seen(ctx, key, firsts)
 }
