@@ -24,7 +24,8 @@
 //     canceled, and renames receipt to lease_token in inbox_stored and outbox_messages. On PostgreSQL, it
 //     adds the functions inbox_stored_valid and outbox_messages_valid, which the tables' constraints call.
 //  12. Adds inbox_schema_consumers, in which routers register their consumers, and the columns digest and
-//     must_run. It briefly locks the inbox's tables, and rewrites none.
+//     must_run. It also adds the columns metadata_hash, new_service and program to outbox_messages_recurring.
+//     It briefly locks that table and the inbox's tables, and rewrites none.
 //
 // Services require all of these migrations. With custom table names, each name above starts with the
 // configured name instead.

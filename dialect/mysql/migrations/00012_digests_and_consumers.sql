@@ -37,7 +37,7 @@ SET @watermill_present = EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('outbox_messages_recurring' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', 1), '`', ''), DATABASE())
       AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', -1), '`', '') AND column_name = 'metadata_hash');
 
-SET @watermill_step = IF(NOT @watermill_present, 'ALTER TABLE outbox_messages_recurring ADD metadata_hash VARBINARY(32), ADD new_service BOOLEAN NOT NULL DEFAULT FALSE', 'DO 0');
+SET @watermill_step = IF(NOT @watermill_present, 'ALTER TABLE outbox_messages_recurring ADD metadata_hash VARBINARY(32), ADD new_service BOOLEAN NOT NULL DEFAULT FALSE, ADD program VARBINARY(1024) NOT NULL DEFAULT ''''', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
@@ -70,7 +70,7 @@ SET @watermill_present = EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('outbox_messages_recurring' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', 1), '`', ''), DATABASE())
       AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', -1), '`', '') AND column_name = 'metadata_hash');
 
-SET @watermill_step = IF(@watermill_present, 'ALTER TABLE outbox_messages_recurring DROP metadata_hash, DROP new_service', 'DO 0');
+SET @watermill_step = IF(@watermill_present, 'ALTER TABLE outbox_messages_recurring DROP metadata_hash, DROP new_service, DROP program', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 

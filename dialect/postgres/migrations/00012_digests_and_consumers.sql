@@ -34,7 +34,9 @@ UPDATE inbox_stored SET must_run = true WHERE last_error IS NOT NULL AND state I
 
 --   metadata_hash  a hash of Recurring.Metadata, or NULL if an earlier release has inserted the row
 --   new_service    Config.NewService
-ALTER TABLE outbox_messages_recurring ADD IF NOT EXISTS metadata_hash text, ADD IF NOT EXISTS new_service boolean NOT NULL DEFAULT false;
+--   program        the path of the main package, or empty if it is unknown
+ALTER TABLE outbox_messages_recurring ADD IF NOT EXISTS metadata_hash text, ADD IF NOT EXISTS new_service boolean NOT NULL DEFAULT false,
+    ADD IF NOT EXISTS program text NOT NULL DEFAULT '';
 
 -- +goose Down
 SET LOCAL lock_timeout = '2s';
@@ -42,5 +44,5 @@ SET LOCAL lock_timeout = '2s';
 ALTER TABLE inbox_failures DROP IF EXISTS must_run;
 ALTER TABLE inbox_messages DROP IF EXISTS digest;
 ALTER TABLE inbox_stored DROP IF EXISTS digest, DROP IF EXISTS must_run;
-ALTER TABLE outbox_messages_recurring DROP IF EXISTS metadata_hash, DROP IF EXISTS new_service;
+ALTER TABLE outbox_messages_recurring DROP IF EXISTS metadata_hash, DROP IF EXISTS new_service, DROP IF EXISTS program;
 DROP TABLE IF EXISTS inbox_schema_consumers;

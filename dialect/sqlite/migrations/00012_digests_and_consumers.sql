@@ -20,10 +20,12 @@ ALTER TABLE inbox_stored ADD digest INTEGER;
 ALTER TABLE inbox_stored ADD must_run INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE outbox_messages_recurring ADD metadata_hash TEXT;
 ALTER TABLE outbox_messages_recurring ADD new_service INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE outbox_messages_recurring ADD program TEXT NOT NULL DEFAULT '';
 
 UPDATE inbox_stored SET must_run = 1 WHERE last_error IS NOT NULL AND state IN ('accepted', 'leased', 'dead');
 
 -- +goose Down
+ALTER TABLE outbox_messages_recurring DROP program;
 ALTER TABLE outbox_messages_recurring DROP new_service;
 ALTER TABLE outbox_messages_recurring DROP metadata_hash;
 ALTER TABLE inbox_stored DROP must_run;

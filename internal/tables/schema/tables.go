@@ -93,7 +93,7 @@ func (n Needs) tables(d dialect.Dialect) (tables []table) {
 
 	if n.Recurring {
 		add(names.Outbox+"_schedules", readWrite, "name done_until")
-		add(names.Outbox+"_recurring", readWrite, "schedule name cron zone_hash topic_hash payload_hash since metadata_hash new_service")
+		add(names.Outbox+"_recurring", readWrite, "schedule name cron zone_hash topic_hash payload_hash since metadata_hash new_service program")
 	}
 
 	if n.Throttle {

@@ -25,6 +25,7 @@ type definition struct {
 	zoneDigest, topicDigest, payloadDigest string // digests of the zone's offsets, the topic and the payload
 	metadataDigest                         string // empty if an earlier release has stored the definition
 	newService                             bool   // see Schedule.NewService
+	program                                string // see Schedule.Program
 	// changedAt is the time at which the expression replaced another, or zero. Only later ticks are sent.
 	changedAt time.Time
 }
@@ -53,6 +54,7 @@ func (s *Schedule) newDefinition() definition {
 		payloadDigest:  digest(s.Payload),
 		metadataDigest: digestOfMetadata(s.Metadata),
 		newService:     s.NewService,
+		program:        s.Program,
 	}
 
 	if s.Service != "" {
@@ -124,12 +126,23 @@ func (s *Schedule) mayPrecede(d definition) bool {
 }
 
 // isAlias reports whether d, for which mayPrecede holds, is this schedule under another service name. Both names run
-// during a rolling rename, and must then send each tick once. That loses nothing if their messages are equal. A
-// schedule with another message, or with NewService on either side, belongs to another service.
+// during a rolling rename, and must then send each tick once.
+//
+// Services are told apart as their consumers are: by NewService, and by the program if both have a name. One program
+// can also run as several services, so schedules with different messages are never aliases.
 func (s *Schedule) isAlias(d definition) bool {
+	if d.newService || s.NewService {
+		return false
+	}
+
+	oneIsUnnamed := s.Service == "" || d.service(s.Name) == ""
+	sameProgram := d.program != "" && d.program == s.Program
+	if !oneIsUnnamed && !sameProgram {
+		return false
+	}
+
 	sameMetadata := d.metadataDigest == s.configured.metadataDigest || d.metadataDigest == ""
-	sameMessage := d.payloadDigest == s.configured.payloadDigest && sameMetadata
-	return sameMessage && !d.newService && !s.NewService
+	return d.payloadDigest == s.configured.payloadDigest && sameMetadata
 }
 
 // service returns the service name of d, whose schedule has the given name.

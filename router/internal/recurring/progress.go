@@ -100,7 +100,7 @@ func (t tableStore) definitions(ctx context.Context, schedule string) ([]definit
 // scanDefinition reads a row of the statement definitions, in dialect/*/recurring_definitions.sql.
 func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
 	var since storage.Time
-	err = scan(&d.progressName, &d.cron, &d.zoneDigest, &d.topicDigest, &d.payloadDigest, &since, &d.metadataDigest, &d.newService)
+	err = scan(&d.progressName, &d.cron, &d.zoneDigest, &d.topicDigest, &d.payloadDigest, &since, &d.metadataDigest, &d.newService, &d.program)
 	d.changedAt = since.UTC()
 	return d, err
 }
@@ -114,7 +114,7 @@ func (t tableStore) saveDefinition(ctx context.Context, schedule string, d defin
 
 	return t.db.Do(ctx, func(ctx context.Context) error {
 		_, err := t.db.Exec(ctx, "define", schedule, d.progressName, d.cron, d.zoneDigest, d.topicDigest, d.payloadDigest, since,
-			d.metadataDigest, d.newService)
+			d.metadataDigest, d.newService, d.program)
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }

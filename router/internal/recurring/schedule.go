@@ -59,7 +59,8 @@ type Schedule struct {
 	CatchUp  int // how many of the latest ticks are sent even if they are missed; at least 1
 
 	Service    string
-	NewService bool // the service has not run the schedule under another name
+	NewService bool   // the service has not run the schedule under another name
+	Program    string // the path of the main package, or "" if that does not identify a program
 
 	Outbox Outbox
 	Store  Store

@@ -191,9 +191,11 @@ func TestF4_ReplicasWithTwoExpressionsSendEachTickOnce(t *testing.T) {
 
 func TestF4_ServicesWithOneScheduleNameSendTheirOwnTicks(t *testing.T) {
 	differences := map[string]func(*recurringReplicas, *router.Recurring){
-		"payload":    func(_ *recurringReplicas, job *router.Recurring) { job.Payload = []byte("shipping") },
-		"metadata":   func(_ *recurringReplicas, job *router.Recurring) { job.Metadata = message.Metadata{"for": "shipping"} },
-		"NewService": func(r *recurringReplicas, _ *router.Recurring) { r.newService = true },
+		"payload":         func(_ *recurringReplicas, job *router.Recurring) { job.Payload = []byte("shipping") },
+		"metadata":        func(_ *recurringReplicas, job *router.Recurring) { job.Metadata = message.Metadata{"for": "shipping"} },
+		"NewService":      func(r *recurringReplicas, _ *router.Recurring) { r.newService = true },
+		"program":         func(r *recurringReplicas, _ *router.Recurring) { r.program = "example.com/shipping" },
+		"unknown program": func(r *recurringReplicas, _ *router.Recurring) { r.program = "command-line-arguments" },
 	}
 
 	for name, change := range differences {
@@ -205,6 +207,7 @@ func TestF4_ServicesWithOneScheduleNameSendTheirOwnTicks(t *testing.T) {
 				shipping := billing
 				runBoth := func() int {
 					d.newService = false
+					d.program = "example.com/billing"
 					sent := d.run("billing", billing, d.current("billing/job"))
 					change(d.recurringReplicas, &shipping)
 					return sent + d.run("shipping", shipping, d.current("shipping/job"))
@@ -221,7 +224,7 @@ func TestF4_ServicesWithOneScheduleNameSendTheirOwnTicks(t *testing.T) {
 	}
 }
 
-// An earlier release stored no hash of the metadata. It has sent the first tick, under an ID without the service.
+// An earlier release stored neither the program nor a hash of the metadata. It has sent the first tick, under an ID without the service.
 func TestF4_UpgradeRepeatsNoTick(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		d := recurringDeployments{newRecurringReplicas(t, s), s}
@@ -230,7 +233,7 @@ func TestF4_UpgradeRepeatsNoTick(t *testing.T) {
 		d.outage()
 		require.Equal(t, 1, d.run("", job, d.current("job")))
 		outboxExec(t, s.db, "UPDATE outbox_messages_schedules SET name = 'shop/job'")
-		outboxExec(t, s.db, "UPDATE outbox_messages_recurring SET name = 'shop/job', metadata_hash = NULL")
+		outboxExec(t, s.db, "UPDATE outbox_messages_recurring SET name = 'shop/job', metadata_hash = NULL, program = ''")
 
 		require.Zero(t, d.run("store", job, d.current("store/job")), "an upgrade with a new service name")
 		d.outage()

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -24,6 +25,7 @@ import (
 type recurringReplicas struct {
 	accepted   []string // warnings
 	newService bool
+	program    testhook.Program
 	t          *testing.T
 	outbox     router.Outbox
 	broker     fake.Publisher
@@ -31,7 +33,7 @@ type recurringReplicas struct {
 }
 
 func newRecurringReplicas(t *testing.T, s stores) *recurringReplicas {
-	return &recurringReplicas{t: t, outbox: s.outbox, log: testlog.New()}
+	return &recurringReplicas{t: t, outbox: s.outbox, log: testlog.New(), program: "example.com/shop"}
 }
 
 func (r *recurringReplicas) start(service string, schedules ...router.Recurring) (stop func()) {
@@ -42,7 +44,8 @@ func (r *recurringReplicas) start(service string, schedules ...router.Recurring)
 	require.NoError(r.t, err)
 
 	// The call does not wait for startup, so that replicas race for a schedule's progress row.
-	return topicRun(r.t, replica.Run)
+	program := r.program
+	return topicRun(r.t, func(ctx context.Context) error { return replica.Run(testhook.With(ctx, program)) })
 }
 
 // runFor runs one replica for d, on the fake clock.

@@ -63,7 +63,7 @@ var otherOperations = []operation{
 		f.statement(ctx, "recurring.sql start", name, now)
 		f.statement(ctx, "recurring.sql progress", name)
 		f.statement(ctx, "recurring.sql advance", name, now+1, now+1)
-		f.statement(ctx, "recurring_definitions.sql define", name, name, "@daily", "", "", "", nil, "", false)
+		f.statement(ctx, "recurring_definitions.sql define", name, name, "@daily", "", "", "", nil, "", false, "")
 		f.statement(ctx, "recurring_definitions.sql definitions", name)
 	}},
 	{"rare statements", func(ctx context.Context, f *fixture) {
