@@ -46,7 +46,7 @@ func (s Snapshot) Check(h Handler, all []Handler) (problems Problems) {
 			continue
 		}
 
-		if earlier.Consumer == h.Consumer && earlier.Router.isKnownProgram() && h.Router.isKnownProgram() {
+		if earlier.Consumer == h.Consumer && earlier.Router.IsKnownProgram() && h.Router.IsKnownProgram() {
 			problems.OtherPrograms = append(problems.OtherPrograms, earlier.Router.Program)
 		}
 

@@ -28,9 +28,9 @@ func NewRouter(program, name string) Router {
 	return Router{Program: storableText(program), Name: storableText(name)}
 }
 
-// isKnownProgram reports whether the path identifies a deployed program. "go build main.go" gives every program the same
+// IsKnownProgram reports whether the path identifies a deployed program. "go build main.go" gives every program the same
 // path, and the tests of several packages often share a database with their service.
-func (r Router) isKnownProgram() bool {
+func (r Router) IsKnownProgram() bool {
 	return r.Program != "" && r.Program != "command-line-arguments" && !strings.HasSuffix(r.Program, ".test")
 }
 

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -158,7 +159,7 @@ func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
 			require.NoError(t, err)
 		}
 
-		ctx, stop := context.WithCancel(t.Context())
+		ctx, stop := context.WithCancel(testhook.With(t.Context(), testhook.Program("example.com/shop")))
 		var replicas sync.WaitGroup
 		for _, service := range ph.Replicas {
 			r, err := router.New(router.Config{
