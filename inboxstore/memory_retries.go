@@ -253,8 +253,8 @@ func (rs *memoryRetries) requireNoConflict(claim *rowClaim, failed *record) erro
 // for it. It returns [ident.ErrCompensated] if the dead hook has committed for a dead message with that ID.
 // requireIDNotTaken also raises failed.attempts to at least 1.
 func (rs *memoryRetries) requireIDNotTaken(claim *rowClaim, failed *record) error {
-	// A stored message already has its row.
-	if claim != nil {
+	// A stored message already has its row. One that does not come from a broker makes room for itself.
+	if claim != nil || !failed.origin.Broker {
 		return nil
 	}
 	rs.mu.Lock()
@@ -404,8 +404,10 @@ func (rs *memoryRetries) requireRoomForDeath(claim *rowClaim, r *record) error {
 		return delivery.ErrDuplicate
 	}
 
-	// A delivery from a broker gets a separate row instead.
-	if claim == nil || !claim.inRetryQueue {
+	// A delivery from a broker gets a separate row instead, and an accepted message already has its place.
+	fromBroker := claim == nil && r.origin.Broker
+	isAccepted := claim != nil && !claim.inRetryQueue
+	if fromBroker || isAccepted {
 		return nil
 	}
 

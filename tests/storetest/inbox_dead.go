@@ -203,7 +203,7 @@ func deadMessageIsStoredWhole(t *testing.T, b *inboxBench) {
 	})
 
 	t.Run("a second Bury updates the row", func(t *testing.T) {
-		b.addDead(t, inbox.Dead{MessageID: "m", Error: "later"})
+		b.addDead(t, inbox.Dead{MessageID: "m", Tenant: "t", IdempotencyKey: "k", Error: "later"})
 
 		row, err := store.ReadDead(t.Context(), seqs[0])
 		require.NoError(t, err)

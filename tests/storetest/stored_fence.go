@@ -165,6 +165,7 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 		Consumer:  consumer,
 		MessageID: "a",
 		Topic:     "orders",
+		Payload:   first.Message.Payload,
 		Metadata:  last,
 		Error:     "no use",
 	}))

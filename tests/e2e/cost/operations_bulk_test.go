@@ -5,10 +5,20 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
 // bulkOperations change a page of messages. They leave no due message behind.
 var bulkOperations = []operation{
+	{"inbox: move a dead row to its reused ID", func(ctx context.Context, f *fixture) {
+		key := f.key()
+		for _, payload := range []string{"first", "second"} {
+			dead := inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Payload: []byte(payload), Error: key.MessageID}
+			equal(nil, inboxtest.Protocol(f.in).Bury(ctx, dead))
+		}
+
+		f.statement(ctx, "lifecycle.sql delete_record", -1)
+	}},
 	{"inbox: give up and replay a page", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
 		ids := []string{e.Message.UUID}

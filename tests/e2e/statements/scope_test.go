@@ -313,10 +313,34 @@ func scopeCases(rows []row) []scopeCase {
 			args:       args{"seq": running, "token": ""},
 		},
 		{
+			statements: []string{"lifecycle.read_record"},
+			args:       args{"seq": running},
+			wantRows:   1,
+		},
+		{
+			statements:  []string{"lifecycle.set_must_run"},
+			args:        args{"queue": "c", "id": "running", "token": "token", "known": true},
+			wantChanges: "~stored:running",
+		},
+		{
+			statements: []string{"lifecycle.set_must_run"},
+			args:       args{"queue": "c", "id": "running", "token": "stale", "known": true},
+		},
+		{
+			statements:  []string{"lifecycle.move_record"},
+			args:        args{"seq": seq("c", "dead"), "id": "dead", "key": nil, "metadata": "{}", "error": "moved", "digest": 1},
+			wantChanges: "~stored:dead",
+		},
+		{
+			statements:  []string{"lifecycle.delete_record"},
+			args:        args{"seq": seq("c", "dead")},
+			wantChanges: "-stored:dead",
+		},
+		{
 			statements: []string{"lifecycle.update_record"},
 			args: args{
 				"seq": running, "queue": "c", "state": "dead", "tenant": "t", "key": nil,
-				"metadata": "{}", "error": "failed", "failures": 1, "delay": 0,
+				"metadata": "{}", "error": "failed", "failures": 1, "delay": 0, "digest": 1,
 			},
 			wantChanges: "~stored:running",
 		},
@@ -331,7 +355,7 @@ func scopeCases(rows []row) []scopeCase {
 		},
 		{
 			statements:  []string{"dead.fail"},
-			args:        args{"consumer": "c", "id": "running", "topic": "x", "error": "failed", "increment": 1},
+			args:        args{"consumer": "c", "id": "running", "topic": "x", "error": "failed", "increment": 1, "inHandler": true},
 			wantRows:    1,
 			wantChanges: "~failures:running",
 		},
@@ -358,6 +382,7 @@ func scopeCases(rows []row) []scopeCase {
 			args: args{
 				"consumer": "c", "id": "dead", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
+				"digest": 1, "orderingKey": nil, "contentType": nil, "source": nil, "occurredAt": nil,
 			},
 			wantChanges: "~stored:dead",
 		},
@@ -366,6 +391,7 @@ func scopeCases(rows []row) []scopeCase {
 			args: args{
 				"consumer": "c", "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
+				"digest": 1, "orderingKey": nil, "contentType": nil, "source": nil, "occurredAt": nil,
 			},
 			wantChanges: "+stored:foreign",
 		},
@@ -374,7 +400,7 @@ func scopeCases(rows []row) []scopeCase {
 			args: args{
 				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil, "orderingKey": nil,
-				"delay": 1, "contentType": nil, "source": nil, "occurredAt": nil,
+				"delay": 1, "contentType": nil, "source": nil, "occurredAt": nil, "digest": 1,
 			},
 			wantChanges: "~retries:retry",
 		},
@@ -388,7 +414,7 @@ func scopeCases(rows []row) []scopeCase {
 			statements: []string{"retry.behind"},
 			args: args{
 				"queue": retries, "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
-				"tenant": "t", "key": nil, "orderingKey": "k",
+				"tenant": "t", "key": nil, "orderingKey": "k", "digest": 1,
 			},
 			wantChanges: "+retries:foreign",
 		},
@@ -396,7 +422,7 @@ func scopeCases(rows []row) []scopeCase {
 			statements: []string{"retry.behind"},
 			args: args{
 				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
-				"tenant": "t", "key": nil, "orderingKey": "k",
+				"tenant": "t", "key": nil, "orderingKey": "k", "digest": 1,
 			},
 		},
 		{

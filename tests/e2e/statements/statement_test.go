@@ -22,8 +22,8 @@ var signatures = map[string]signature{
 	"inbox.exists":           {params: "consumer id", columns: 1},
 	"inbox.find_first":       {params: "consumer id tenant key", columns: 2},
 
-	"dead.bury":          {params: "consumer id topic payload metadata error failures tenant key"},
-	"dead.fail":          {params: "consumer id topic error increment", columns: 1},
+	"dead.bury":          {params: "consumer id topic payload metadata error failures tenant key digest orderingKey contentType source occurredAt"},
+	"dead.fail":          {params: "consumer id topic error increment inHandler", columns: 1},
 	"dead.failure_count": {params: "consumer id", columns: 1},
 	"dead.forget":        {params: "consumer id"},
 	"dead.uncount":       {params: "consumer id"},
@@ -43,9 +43,13 @@ var signatures = map[string]signature{
 	"leased.renew_lease":    {params: "consumer id token duration"},
 
 	"lifecycle.failing_for":   {params: "consumer id", columns: 1},
-	"lifecycle.lock_record":   {params: "seq token", columns: 8},
+	"lifecycle.lock_record":   {params: "seq token", columns: 9},
 	"lifecycle.retry_leased":  {params: "consumer id seq token", columns: 1},
-	"lifecycle.update_record": {params: "seq queue state tenant key metadata error failures delay"},
+	"lifecycle.update_record": {params: "seq queue state tenant key metadata error failures delay digest"},
+	"lifecycle.set_must_run":  {params: "queue id token known"},
+	"lifecycle.delete_record": {params: "seq"},
+	"lifecycle.move_record":   {params: "seq id key metadata error digest"},
+	"lifecycle.read_record":   {params: "seq", columns: 11},
 
 	"outbox.claim_marked_one": {params: "owner token duration earliestDue mark", columns: 18},
 	"outbox.complete_claims":  {params: "leases", columns: 1},
@@ -57,13 +61,13 @@ var signatures = map[string]signature{
 	"purge.copies":       {columns: 3},
 	"purge.delete_inbox": {params: "cutoff limit cursor", columns: 4},
 
-	"retry.behind":        {params: "queue id topic payload metadata tenant key orderingKey"},
+	"retry.behind":        {params: "queue id topic payload metadata tenant key orderingKey digest"},
 	"retry.find_stored":   {params: "queue consumer orderingKeys ids", columns: 2},
 	"retry.leave_backlog": {params: "queue id keyPrefix"},
 	"retry.merge_keys":    {params: "queue topicKey topic"},
 	"retry.postpone": {
 		params: "queue id topic payload metadata error failures tenant key orderingKey " +
-			"delay contentType source occurredAt",
+			"delay contentType source occurredAt digest",
 	},
 	"retry.postpone_again":   {params: "seq token error failures delay", columns: 1},
 	"retry.retried":          {params: "leases"},
