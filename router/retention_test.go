@@ -102,6 +102,7 @@ func purgeAtAge(t *testing.T, retention router.Retention, age time.Duration) ret
 	addDeadOutboxMessage(t, b)
 
 	time.Sleep(age)
+	b.AddConsumerHandler("billing", "in", b.subscriber(), doNothing) // Dead applies only to the router's consumers
 	stop := testutil.Run(t, b)
 	time.Sleep(10 * time.Minute) // longer than the purge interval
 	stop()
