@@ -72,6 +72,8 @@ type sqlRetention struct {
 	// another ID is deduplicated by it, for example a row with a generated ID. Such a row must
 	// outlive its retention, or a replay of the message could repeat the handler or the dead hook.
 	protectedKeys protectedKeyCache
+
+	digests digestBackfill
 }
 
 func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, history *activity.History) *sqlRetention {
@@ -111,6 +113,8 @@ func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, history *activity.Histo
 // Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
 // retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
 //
+// Purge also computes the digests that the dead and retrying messages of earlier releases lack.
+//
 // Purge applies keep to every consumer in the tables. Unlike a router, it does not consider the retentions that
 // other services have registered.
 //
@@ -143,6 +147,10 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 	seriesContinues := total >= int64(limit)
 	if seriesContinues {
 		return total, nil
+	}
+
+	if err := s.digests.advance(ctx, s.db, limit); err != nil {
+		return total, wrap("store missing digests", err)
 	}
 
 	if err := s.purgeStripped(ctx, keep.Processed, limit); err != nil {
