@@ -121,9 +121,8 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		p.counts.Errors++
 	}
 
-	p.counts.Canceled = countDisplaced(p.rows)
 	if p.cancels {
-		p.counts.Canceled++
+		p.counts.Canceled = 1
 
 		// If no selected row represents the message, as when only the broker has it, it has not been counted above.
 		if !slices.Contains(p.rows, current) {
@@ -149,22 +148,12 @@ func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int
 	remainsInMainQueue := func(f *fact) bool { return f.queue == c.consumer && !f.displaced }
 	p.needsStrippedRow = c.isProcessed() && !slices.ContainsFunc(c.stored, remainsInMainQueue)
 
-	p.counts = inbox.EraseResult{Messages: len(p.rows), Canceled: countDisplaced(p.rows), Errors: attempts[tenant] + attempts[""]}
+	p.counts = inbox.EraseResult{Messages: len(p.rows), Errors: attempts[tenant] + attempts[""]}
 	if p.deletesFailureCount {
 		p.counts.Errors++
 	}
 
 	return p
-}
-
-// countDisplaced returns the number of displaced rows. Each is a dead or retrying message, which its erasure cancels.
-func countDisplaced(rows []*fact) (n int) {
-	for _, row := range rows {
-		if row.displaced {
-			n++
-		}
-	}
-	return n
 }
 
 // hasData reports whether an erasure would remove anything from the stored row f. The erasure of an earlier release

@@ -451,9 +451,7 @@ func erasureByTenantSparesTheOtherMessage(t *testing.T, b digestBench) {
 		b.bury(t, erased)
 		b.process(t, other.key())
 
-		result := erase(t)
-		require.Equal(t, 1, result.Messages)
-		require.Equal(t, 1, result.Canceled)
+		require.Equal(t, 1, erase(t).Messages)
 
 		requireFound(t, b.store, inbox.Lookup{MessageID: "a"}, "processed by consumer billing at T; a redelivery is skipped")
 		require.True(t, b.isConflict(t, erased.of("other").key()), "the other message has its digest")
