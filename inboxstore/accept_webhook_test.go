@@ -145,7 +145,7 @@ func TestB1_WebhookAnswers(t *testing.T) {
 	for _, consumer := range config.Consumers {
 		stored, err := memory.Stored(t.Context(), consumer)
 		require.NoError(t, err)
-		require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
+		require.Equal(t, inboxstore.Stored{Accepted: 1, Dead: 1}, stored, "the changed body is a dead letter")
 	}
 }
 
@@ -214,17 +214,18 @@ func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 	})
 
 	for _, test := range []struct {
-		id, body string
-		status   int
-		says     string
+		id, key, body string
+		status        int
+		says          string
 	}{
-		{id: "a", body: "event a", status: 200},
-		{id: "b", body: "event b", status: 200},
-		{id: "a", body: "event c", status: 409, says: "another event"},
+		{id: "a", key: "7", body: "event a", status: 200},
+		{id: "b", key: "7", body: "event b", status: 200},
+		{id: "a", key: "7", body: "event c", status: 200},
+		{id: "a", key: "8", body: "event a", status: 409, says: "another event"},
 	} {
 		request := postRequest(test.body)
 		request.Header.Set("Webhook-Id", test.id)
-		request.Header.Set("Order-Id", "7")
+		request.Header.Set("Order-Id", test.key)
 		response := serve(handler, request)
 		require.Equal(t, test.status, response.Code, test.body)
 		require.Contains(t, response.Body.String(), test.says, test.body)

@@ -181,7 +181,7 @@ func replayedConflictIsNotStoredAgain(t *testing.T, b *webhookBench) {
 
 func resendLeavesAnEditedConflictUnchanged(t *testing.T, b *webhookBench) {
 	b.requireOK(t, "placed", "paid")
-	_, err := b.store.EditDead(t.Context(), b.requireDead(t, "paid")[0].Seq, inbox.Edit{Payload: []byte("corrected")})
+	_, err := b.store.EditDead(t.Context(), b.requireDead(t, "paid")[0].Seq, inbox.Edit{Payload: []byte("corrected"), By: "ana"})
 	require.NoError(t, err)
 
 	b.requireOK(t, "paid")
