@@ -141,6 +141,7 @@ func TestB4_ProcessedRetryLosesNoLease(t *testing.T) {
 		for _, mode := range []string{"transactional", "shared", "batch", "leased"} {
 			own := newApp(t, a.store, a.cfg.Accepted.Poll)
 			own.db = a.db
+			own.cfg.Name = mode // otherwise each router looks like the previous one, renamed
 			l := newLeaseApp(own)
 			l.consumer = mode
 			l.postpone("orders", ordered("m1"), time.Microsecond)
