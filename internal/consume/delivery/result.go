@@ -126,6 +126,9 @@ func (d *Delivery) SetOutcome(outcome Outcome, cause error) {
 		if outcome != Failed {
 			r.FailedInside = false
 		}
+		if outcome == Ignored { // such a run ends without RecordInnerResult
+			d.effects.inRun.Store(false)
+		}
 		if outcome == Duplicate {
 			r.SucceededInside = true
 			r.EverSucceeded = true
