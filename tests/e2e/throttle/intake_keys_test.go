@@ -87,7 +87,7 @@ func TestB18_DeathFreesTheReservedKeyUntilAReplay(t *testing.T) {
 		require.NoError(t, p.Advance(time.Minute))
 		require.ElementsMatch(t, []string{"instead of 1", "2", "3"}, s.started())
 		require.Equal(t, 4, s.reservations())
-		require.Equal(t, 2, s.count("inbox_messages WHERE consumer = 'billing'"))
+		require.Equal(t, 2, s.count("inbox_messages WHERE consumer = 'billing' AND state = 'p'"))
 	})
 }
 
