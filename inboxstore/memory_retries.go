@@ -456,8 +456,9 @@ func (rs *memoryRetries) reserveAccepted(ctx context.Context, claim *rowClaim, _
 func (rs *memoryRetries) buryAccepted(ctx context.Context, claim *rowClaim, r *record) error {
 	return rs.queue.removeAccepted(ctx, claim, func(e outboxstore.Envelope) {
 		r.key = claim.key
-		r.message = e.Message
-		r.origin = rowformat.Origin{} // the zero origin makes replay accept the message again
+		r.message = copyMessage(e.Message)
+		rowformat.Decode(r.key.Consumer, r.message) // a replayed "reused-" row has a header
+		r.origin = rowformat.Origin{}               // the zero origin makes replay accept the message again
 
 		// markDead would reuse the row number of the message's earlier death. Deleting that row gives r a new number.
 		id := messageIdentityOf(r.key)
@@ -569,6 +570,11 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 	e.Topic = cmp.Or(e.Topic, d.key.Consumer) // the queue is an outbox, which requires a topic
 	e.DueAt = time.Now()
 	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
+
+	// The handler of a "reused-" row sees the original UUID, which the subscriber reads from the header.
+	if rowformat.IsReused(d.key.MessageID) {
+		e.Message.Metadata = rowformat.EncodeMap(d.key.Consumer, d.key.MessageID, d.message, d.origin)
+	}
 
 	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		result, err := rs.queue.appendReplayed(ctx, d.key, e)
