@@ -146,6 +146,7 @@ func Stored(t *testing.T, h StoredHarness) {
 	}
 
 	t.Run("B1_KnownIDs", func(t *testing.T) { knownIDsOfAccept(t, h) })
+	t.Run("B6_SharedID", func(t *testing.T) { failedIdentity(t, h) })
 
 	if h.Impatient != nil {
 		t.Run("B1_WaitForAnOpenAcceptIsBounded", func(t *testing.T) {
