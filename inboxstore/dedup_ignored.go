@@ -82,13 +82,18 @@ func (s sqlProtocol) ReadHistory(ctx context.Context, key inbox.Key) (delivery.H
 }
 
 // DropIgnored implements [storeapi.Ignored].
-func (s sqlProtocol) DropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error) {
+func (s sqlProtocol) DropIgnored(ctx context.Context, keys []inbox.Key, anyHandlerRan bool) ([]delivery.History, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
 
+	withoutScans := s.db.WithoutScans
+	if anyHandlerRan {
+		withoutScans = s.db.WithoutScansThenRestore
+	}
+
 	var histories []delivery.History
-	err := s.db.WithoutScansThenRestore(func(ctx context.Context) (err error) {
+	err := withoutScans(func(ctx context.Context) (err error) {
 		histories, err = s.dedup.dropIgnored(ctx, keys)
 		if err != nil {
 			return err

@@ -17,7 +17,7 @@ func (m memoryProtocol) ReadHistory(_ context.Context, key inbox.Key) (delivery.
 }
 
 // DropIgnored implements [storeapi.Ignored].
-func (m memoryProtocol) DropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error) {
+func (m memoryProtocol) DropIgnored(ctx context.Context, keys []inbox.Key, _ bool) ([]delivery.History, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}

@@ -25,7 +25,8 @@ func (t *sharedTx) dropIgnored(ctx context.Context) error {
 
 	// A message is ignored only if it has an executor.
 	store := executorOf(t.ignored[0].msg).protocol
-	histories, err := store.DropIgnored(ctx, keysOf(t.ignored))
+	anyHandlerRan := len(t.started) > len(t.ignored)
+	histories, err := store.DropIgnored(ctx, keysOf(t.ignored), anyHandlerRan)
 	if err != nil {
 		return err
 	}

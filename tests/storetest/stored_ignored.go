@@ -28,7 +28,8 @@ func (b *storedBench) dropIgnored(t *testing.T, n int, keys ...inbox.Key) (histo
 			require.Equal(t, inbox.Fresh, outcome)
 		}
 
-		histories, err = storeapi.InboxOf(b.StoredStore).DropIgnored(ctx, keys[:n])
+		anyHandlerRan := n < len(keys)
+		histories, err = storeapi.InboxOf(b.StoredStore).DropIgnored(ctx, keys[:n], anyHandlerRan)
 		return err
 	})
 	require.NoError(t, err)

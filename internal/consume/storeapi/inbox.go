@@ -202,7 +202,10 @@ type Ignored interface {
 
 	// DropIgnored undoes TryBegin for messages of one consumer, in the transaction of ctx, and returns the history of
 	// each. It deletes their inbox rows, and also the stored rows of those that Accept stored. keys must not be empty.
-	DropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error)
+	//
+	// Only the commit may follow. anyHandlerRan is set if that commit can run the application's deferred triggers, so
+	// that the store must restore the planner settings.
+	DropIgnored(ctx context.Context, keys []inbox.Key, anyHandlerRan bool) ([]delivery.History, error)
 }
 
 // Renames are the operations for a consumer that has a former name.

@@ -19,7 +19,9 @@ var ignoredOperations = []operation{
 			f.transaction(ctx, func(ctx context.Context) {
 				must(inboxtest.Protocol(f.in).TryBeginBatch(ctx, keys))
 				equal(false, must(store.ReadHistory(ctx, keys[1])).MustRun)
-				equal(len(keys), len(must(store.DropIgnored(ctx, keys))))
+
+				const anyHandlerRan = true
+				equal(len(keys), len(must(store.DropIgnored(ctx, keys, anyHandlerRan))))
 			})
 		})
 	}},
