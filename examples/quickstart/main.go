@@ -159,6 +159,7 @@ func place(ctx context.Context, work *uow.UnitOfWork, outbox *outboxstore.Store,
 func orderPlaced(ctx context.Context, order, account string) *message.Message {
 	msg := message.NewMessageWithContext(ctx, "placed-"+order, []byte(order))
 	msg.Metadata.Set("account", account)
+	outboxstore.SetIdempotencyKey(msg, "", msg.UUID) // a retry is a duplicate even if its payload differs
 	return msg
 }
 
