@@ -64,6 +64,8 @@ var inboxOperations = []operation{
 
 		e := f.accepted()
 		e.Message.UUID = key.MessageID
+		e.IdempotencyKey = key.IdempotencyKey
+		e.Message.Payload = dead(key).Payload
 		equal(inboxstore.AlreadyAccepted, must(f.in.AcceptOwn(ctx, e))[0].Outcome)
 	}},
 	{"inbox: renamed consumer", func(ctx context.Context, f *fixture) {
@@ -157,6 +159,7 @@ var inboxOperations = []operation{
 		}
 		seq := f.seq(ctx, e.Message.UUID, inbox.StateDead)
 
+		e.IdempotencyKey = f.id()
 		e.Message.Payload = []byte("another message")
 		equal(inboxstore.Accepted, must(f.in.AcceptOwn(ctx, e))[0].Outcome)
 
