@@ -17,7 +17,19 @@ var cqrsScenarios = []scenario{
 		needs:         neverFailed,
 		usesProcessor: true,
 		waiting:       renameEvent,
-		want:          outcome{states: "a processed"},
+		want:          outcome{},
+	},
+	{
+		name:          "B7 resend of a message that cqrs has ignored",
+		needs:         neverFailed,
+		usesProcessor: true,
+		waiting:       renameEvent,
+		then: func(c *cell) {
+			restoreEventName(c)
+			c.send(c.a)
+			c.resend()
+		},
+		want: once(outcome{runs: "a"}),
 	},
 	{
 		name:          "B7 B14 cqrs ignores a retry and its replay",

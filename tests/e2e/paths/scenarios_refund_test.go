@@ -122,7 +122,7 @@ var refundScenarios = []scenario{
 		then: func(c *cell) {
 			other := c.a.Copy()
 			other.Payload = []byte("90")
-			c.send(other, other)
+			c.publishAndSettle(other, other)
 			c.seeStates()
 
 			found := c.find("a")
