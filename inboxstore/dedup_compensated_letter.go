@@ -158,7 +158,6 @@ func (s *sqlDedup) readDeadLetters(ctx context.Context, consumer, id string) (le
 		}
 
 		msg, origin := rowformat.Parse(consumer, rowID, dead.Payload, metadata)
-		dead.Edited = origin.Edited
 		dead.Key.IdempotencyKey = deref(idempotencyKey)
 		dead.Key.Digest = digest.Int64
 		if !digest.Valid && !origin.Edited { // an earlier release has stored the row

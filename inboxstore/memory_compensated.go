@@ -39,7 +39,6 @@ func (d *memoryDedup) compensated(key inbox.Key, claim *rowClaim) *ident.Compens
 
 			found := &ident.Compensated{Seq: dead.seq, Key: dead.key, Payload: slices.Clone(dead.message.Payload)}
 			found.Key.MessageID = id
-			found.Edited = dead.origin.Edited
 			letters = append(letters, found)
 		}
 	}

@@ -18,6 +18,8 @@
 //  5. The ack deadline of the first delivery in the delivery header.
 //  6. A delivery header for messages from an intake, and their scoped idempotency keys.
 //  7. In that header, whether the intake's inbox row outlasts the message's death.
+//  8. "reused-" IDs that derive from the digest, tenant and key. An intake's header has that digest, and names the
+//     inbox rows that reserve its original idempotency key.
 //
 // Other packages define these stored values:
 //

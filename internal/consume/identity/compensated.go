@@ -20,7 +20,6 @@ type Compensated struct {
 	Seq     int64     // the number of its row
 	Key     inbox.Key // has the ID of the message, which can differ from that of its row
 	Payload []byte
-	Edited  bool // an operator has changed the message, so Payload may not be the delivered one
 }
 
 // ErrCompensated is returned by the store instead of replacing the dead letter of a compensated message with a later
