@@ -19,11 +19,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -267,6 +271,59 @@ func TestB7_IgnoredResendOfADeadMessageIsDead(t *testing.T) {
 			require.Contains(t, found[0].LastError, "cqrs ignored")
 		}
 	})
+}
+
+// The claim of the accepted message does not show that its copy has failed.
+func TestB7_IgnoredMessageWhoseCopyHasFailedIsDead(t *testing.T) {
+	inEveryMode(t, func(t *testing.T, s *commandService, settings router.SubscriberConfig) {
+		others := commandIDs("voucher", 10)
+		s.accept(append(slices.Clone(others), "refund:1")...)
+
+		failure := delivery.Failure{Consumer: "billing", MessageID: "refund:1", Error: "failed"}
+		_, err := storeapi.InboxOf(s.inbox).Fail(t.Context(), failure, delivery.Details{FailedInHandler: true})
+		require.NoError(t, err)
+
+		s.run(settings)
+
+		s.await("dead", "refund:1")
+		s.await(noRecord, others...)
+	})
+}
+
+func TestB7_IgnoredMessagePassesItsIntakeAgain(t *testing.T) {
+	t.Parallel()
+
+	for _, d := range fixture.Databases {
+		for _, batch := range []int{1, 100} {
+			t.Run(fmt.Sprint(d.Name, "/Batch=", batch), func(t *testing.T) {
+				db := d.Open(t)
+				require.NoError(t, migrate.Throttle(t.Context(), db.DB, d.Dialect))
+				store := inboxstore.New(uow.New(uow.SQLX(db), d.Dialect))
+				s := newCommandService(t, store)
+
+				subscriber, err := throttle.NewSubscriber(store, throttle.Config{Consumer: "billing", Total: throttle.Rule{Starts: 1000}})
+				require.NoError(t, err)
+				if batch > 1 { // a throttled handler cannot share transactions
+					subscriber, err = inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Consumer: "billing"})
+					require.NoError(t, err)
+				}
+
+				r, err := router.New(router.Config{Inbox: store}, watermill.NopLogger{})
+				require.NoError(t, err)
+				r.AddConsumerHandler("intake", "orders", s.queue, throttle.Intake(store, "billing", nil))
+				s.addTo(r, router.Configure(subscriber, router.SubscriberConfig{Batch: batch}))
+				testutil.Run(t, r)
+
+				refunds := commandIDs("refund", 20)
+				s.send(refunds...)
+				s.await(noRecord, refunds...)
+
+				s.knowsAll.Store(true)
+				s.send(refunds...)
+				s.await("processed", refunds...)
+			})
+		}
+	}
 }
 
 // On SQLite, nothing keeps a handler from committing the inbox rows of the messages before it.
