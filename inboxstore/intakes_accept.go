@@ -352,18 +352,28 @@ func (q intakeQueue) finishSkipped(ctx context.Context, m *intakeMessage, r outb
 	}
 
 	match := backend.Of(r)
-	skip.First.Conflict = match.Verdict == knownid.Conflict && !q.isDuplicateInIntake(original, from)
+	letter := newConflictLetter(q.opts.Target, m.envelope, errIntakeIDReused)
+	switch {
+	case match.Verdict == knownid.Conflict:
+		skip.First.Conflict = !q.isDuplicateInIntake(original, from)
+	case q.isOtherStep(m.envelope.Message, original, from, match.Earlier.Key):
+		skip.First.Conflict = true
+		letter = q.asOtherStep(letter, match.Later, m.envelope.Message)
+	}
+
 	if skip.First.Conflict {
-		if err := q.storeConflict(ctx, m); err != nil {
+		if err := q.storeConflict(ctx, m, letter); err != nil {
 			return wrap("store the conflicting message", err)
 		}
 		return q.deleteNewIntakeRow(ctx)
 	}
 
-	skip.Unverified = q.mayBeDifferent(m.envelope.Message, original, from, match)
+	// An inbox row of an earlier release has no digest, and so matches any content.
+	earlier := match.Earlier
+	skip.Unverified = earlier.Key.Digest == 0 && !earlier.Erased && earlier.Key.IdempotencyKey == ""
 
 	// The intake's row has a digest, which must not outlive an erasure.
-	if match.Earlier.Erased {
+	if earlier.Erased {
 		return q.deleteNewIntakeRow(ctx)
 	}
 
@@ -384,12 +394,11 @@ func (q intakeQueue) finishSkipped(ctx context.Context, m *intakeMessage, r outb
 }
 
 // storeConflict stores m as a "reused-" dead letter of the target, unless the handler accepts conflicts.
-func (q intakeQueue) storeConflict(ctx context.Context, m *intakeMessage) error {
+func (q intakeQueue) storeConflict(ctx context.Context, m *intakeMessage, letter conflictLetter) error {
 	if q.opts.SkipsConflicts {
 		return nil
 	}
 
-	letter := newConflictLetter(q.opts.Target, m.envelope, errIntakeIDReused)
 	letter.details.Origin = m.origin
 	letter.details.Intake = m.origin.Intake.WithoutRow()
 
@@ -400,17 +409,28 @@ func (q intakeQueue) storeConflict(ctx context.Context, m *intakeMessage) error 
 	return err
 }
 
-// mayBeDifferent reports whether the duplicate msg deserves a warning. from is the intake of its original, or nil.
-func (q intakeQueue) mayBeDifferent(msg, original *message.Message, from *rowformat.Intake, match knownid.Match) bool {
-	earlier := match.Earlier
-
-	// Intakes that share a target may store one event for different purposes, under its one ID or key.
-	if from != nil && !q.isSameIntake(from) {
-		return earlier.Key.Digest != match.Later.Digest || !hasMetadata(original, transport.StableMetadata(msg.Metadata))
+// isOtherStep reports whether another intake has stored the original of msg, with another payload or other metadata. from
+// is that intake, or nil. Intakes that share a target can store one order for different steps, such as its capture and
+// its payout. Their common ID or key then does not show that they are one message.
+func (q intakeQueue) isOtherStep(msg, original *message.Message, from *rowformat.Intake, earlier inbox.Key) bool {
+	if from == nil || q.isSameIntake(from) {
+		return false
 	}
 
-	// An inbox row of an earlier release has no digest, and so matches any content.
-	return earlier.Key.Digest == 0 && !earlier.Erased && earlier.Key.IdempotencyKey == ""
+	// A digest includes the ID, which differs if only the keys are equal.
+	content := inbox.Key{MessageID: earlier.MessageID, Digest: knownid.Digest(earlier.MessageID, msg.Payload, msg.Metadata)}
+	return conflicts(earlier, content) || !hasMetadata(original, transport.StableMetadata(msg.Metadata))
+}
+
+// asOtherStep adapts the dead letter of msg, for which [intakeQueue.isOtherStep] is true. key is the key of msg.
+func (q intakeQueue) asOtherStep(letter conflictLetter, key inbox.Key, msg *message.Message) conflictLetter {
+	// Two such messages can differ only in their intakes or metadata, and must not share a row.
+	key.IdempotencyKey = fmt.Sprintf("%q %q %q", key.IdempotencyKey, q.opts.Intake.Consumer, transport.StableMetadata(msg.Metadata))
+	letter.dead.MessageID = ident.ReusedID(key)
+
+	// The original has the idempotency key, which would make the replay a duplicate.
+	letter.dead.IdempotencyKey = ""
+	return letter
 }
 
 // requireNotReturning returns [delivery.ErrLastAttemptUnfinished] if the original is running or dead, and has already

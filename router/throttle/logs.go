@@ -21,6 +21,6 @@ var logOrderNotKept = logline.Advisory{
 var logSkippedUnverified = logline.Advisory{
 	Event:   "intake_duplicate_unverified",
 	Message: "WARNING: intake skipped a possibly different message",
-	Detail:  "The throttled consumer already has this ID or idempotency key. The original came through another intake with another ID, payload or metadata, or an earlier release has recorded it without a digest.",
+	Detail:  "The throttled consumer already has this ID. An earlier release has recorded the original without a digest, so the messages cannot be compared.",
 	Remedy:  "If several intakes share the consumer, prefix their IDs and keys; see docs/throttling.md#share-a-limit. If this message must run, send it again with a new ID and key.",
 }

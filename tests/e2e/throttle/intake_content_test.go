@@ -24,16 +24,21 @@ func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 		p.intake("payout", cfg, nil)
 
 		s.accept(envelopes("", "", "posted", 1))
-		require.NoError(t, p.Deliver("capture", order("same", "", ""), order("payload", "", ""), order("key", "", "a"), order("first", "", "b")))
+		require.NoError(t, p.Deliver("capture", order("same", "", ""), order("payload", "", ""), order("key", "", "a"), order("first", "", "b"), order("step", "", "")))
 		p.fail(errDeclined, "capture", order("compensated", "", ""))
 		before := len(s.started())
 
-		duplicates := []*message.Message{order("same", "", ""), withPayload(order("second", "", "b"), "other"), order("compensated", "", "")}
+		duplicates := []*message.Message{order("same", "", ""), order("compensated", "", "")}
 		require.NoError(t, p.Deliver("payout", duplicates...))
 		require.Len(t, p.Dead(), 1)
 
+		otherStep := order("step", "", "")
+		otherStep.Metadata.Set("step", "payout")
+
 		for range 2 { // a redelivery adds no dead letter
 			require.NoError(t, p.Deliver("payout",
+				otherStep.Copy(),
+				withPayload(order("second", "", "b"), "other"),
 				withPayload(order("payload", "", ""), "other"),
 				order("key", "", "other"),
 				withPayload(order("compensated", "", ""), "other"),
@@ -43,7 +48,7 @@ func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 
 		require.Len(t, s.started(), before)
 		require.Len(t, p.refunds, 1)
-		require.Len(t, p.Dead(), 5)
+		require.Len(t, p.Dead(), 7)
 
 		for _, row := range p.Dead()[1:] {
 			require.Equal(t, consumer, row.Consumer)
@@ -55,7 +60,7 @@ func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 		}
 
 		require.NoError(t, p.Advance(0))
-		require.ElementsMatch(t, []string{"payload", "key", "compensated", "posted0"}, s.started()[before:])
+		require.ElementsMatch(t, []string{"step", "second", "payload", "key", "compensated", "posted0"}, s.started()[before:])
 	})
 }
 
@@ -125,6 +130,7 @@ func TestB18_IntakesThatSetTheTenantKeepSeparateKeys(t *testing.T) {
 
 	require.NoError(t, p.Deliver("plain", order("3", "", "y")))
 	require.NoError(t, p.Deliver("payout/v1", order("4", "", "y")))
+	require.Len(t, p.Dead(), 1)
 	require.Equal(t, []string{"1", "2", "3"}, p.started())
 }
 
@@ -171,11 +177,6 @@ func TestB18_IntakeLogsReorderingAndUnverifiedDuplicates(t *testing.T) {
 	require.Equal(t, 1, s.log.Count("info", "intake_order_not_kept"), s.log)
 	require.Equal(t, 1, s.log.Count("error", "intake_duplicate_unverified"), s.log)
 	require.Equal(t, 2, s.count("shop_stored"))
-
-	otherStep := message.NewMessage("2", nil)
-	otherStep.Metadata.Set("step", "payout")
-	require.NoError(t, broker.Publish("unordered", otherStep))
-	require.Equal(t, 2, s.log.Count("error", "intake_duplicate_unverified"), s.log)
 }
 
 func TestB18_HandlerGetsTheMessageOfTheBroker(t *testing.T) {
