@@ -26,10 +26,11 @@ RETURNING json_array(message_id), '';
 -- name: find_batch_first
 SELECT g.value ->> 'n', m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest
 FROM json_each(?2) AS g CROSS JOIN inbox_messages AS m
-WHERE m.consumer = ?1 AND m.message_id = (
+WHERE m.consumer = ?1 AND {selective m.message_id = (
     SELECT message_id FROM (
-        SELECT state, message_id, 0 AS by_key FROM inbox_messages WHERE consumer = ?1 AND message_id = g.value ->> 'id'
+        SELECT state, message_id, 0 AS by_key FROM inbox_messages WHERE consumer = ?1 AND {selective message_id = g.value ->> 'id'}
         UNION ALL
-        SELECT state, message_id, 1 FROM inbox_messages WHERE consumer = ?1 AND tenant_id = g.value ->> 'tenant' AND idempotency_key = g.value ->> 'key')
+        SELECT state, message_id, 1 FROM inbox_messages WHERE consumer = ?1 AND tenant_id = g.value ->> 'tenant'
+          AND {selective idempotency_key = g.value ->> 'key'})
     ORDER BY state = 'l', by_key DESC
-    LIMIT 1);
+    LIMIT 1)};
