@@ -19,7 +19,8 @@ UPDATE inbox_stored SET digest = $2::bigint WHERE seq = $1::bigint;
 -- Arguments: $1 time and $2 sequence number after which the page starts, $3 page size.
 -- name: scan_dead
 SELECT (extract(epoch FROM finished_at) * 1000000)::bigint, seq, digest IS NULL FROM inbox_stored
-WHERE state = 'dead' AND stripped = false AND (finished_at, seq) > ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2::bigint)
+WHERE state = 'dead' AND stripped = false AND finished_at IS NOT NULL
+  AND (finished_at, seq) > ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2::bigint)
 ORDER BY finished_at, seq LIMIT $3::int;
 
 -- Returns a page of the rows of a retry queue. Columns: message ID, sequence number, and whether the
