@@ -71,6 +71,14 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 		}
 	}
 
+	// An inbox row under the consumer's former name deduplicates the message too, so it must record the erasure as well.
+	ofFormerName := slices.DeleteFunc(slices.Clone(plan.digests), func(key inbox.Key) bool {
+		return key.Consumer == c.consumer || rowformat.IsDeadHookConsumer(key.Consumer)
+	})
+	if err := r.insertStripped(ctx, ofFormerName...); err != nil {
+		return err
+	}
+
 	if err := r.eraseDigests(ctx, plan.digests...); err != nil {
 		return err
 	}

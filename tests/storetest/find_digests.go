@@ -39,6 +39,8 @@ func runDigestCases(t *testing.T, h FindHarness) {
 		"EditKeepsTheDigest":                      editKeepsTheDigest,
 		"ErasureRemovesEveryDigest":               erasureRemovesEveryDigest,
 		"ErasureByTenantSparesTheOtherMessage":    erasureByTenantSparesTheOtherMessage,
+		"ErasureReachesTheFormerName":             erasureReachesTheFormerName,
+		"ErasureReachesTheIntake":                 erasureReachesTheIntake,
 		"PurgeSuppliesMissingDigests":             purgeSuppliesMissingDigests,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -477,6 +479,54 @@ func erasureByTenantSparesTheOtherMessage(t *testing.T, b digestBench) {
 
 		require.Equal(t, []inbox.State{inbox.StateCanceled, inbox.StateWaiting}, b.states(t, "c"))
 	})
+}
+
+func erasureReachesTheFormerName(t *testing.T, b digestBench) {
+	if !b.isSQL() {
+		t.Skip("a Memory does not track renames")
+	}
+
+	const renamed = "shop/" + consumer
+	b.process(t, placed.withID("a").key())
+	b.process(t, placed.withID("b").of("customer").key())
+	time.Sleep(2 * time.Millisecond) // the rows must precede the rename, and SQLite's clock counts milliseconds
+
+	_, err := storeapi.InboxOf(b.store).NameConsumer(t.Context(), renamed, consumer)
+	require.NoError(t, err)
+
+	for _, e := range []inbox.Erasure{{Consumer: renamed, MessageID: "a"}, {Consumer: renamed, Tenant: "customer"}} {
+		_, err := b.store.Erase(t.Context(), e)
+		require.NoError(t, err)
+	}
+
+	require.Empty(t, b.idsWithDigest(t))
+	for _, id := range []string{"a", "b"} {
+		requireFound(t, b.store, inbox.Lookup{MessageID: id},
+			"processed by consumer billing at T; a redelivery is skipped; its data was erased")
+	}
+}
+
+func erasureReachesTheIntake(t *testing.T, b digestBench) {
+	if !b.isSQL() {
+		t.Skip("a Memory cannot serve a throttled consumer")
+	}
+
+	// The message has another ID and no tenant in its intake.
+	inIntake := placed.withID("from the broker").key()
+	inIntake.Consumer = "intake"
+	b.process(t, inIntake)
+
+	m := placed.of("customer")
+	details := delivery.Details{UUID: m.id, Digest: m.key().Digest, NoHook: true}
+	details.Intake = &rowformat.Intake{Consumer: inIntake.Consumer, MessageID: inIntake.MessageID, Retained: true}
+	require.NoError(t, storeapi.InboxOf(b.store).Bury(t.Context(), m.dead(), details))
+
+	_, err := b.store.Erase(t.Context(), inbox.Erasure{Tenant: m.tenant})
+	require.NoError(t, err)
+
+	require.Empty(t, b.idsWithDigest(t))
+	requireFound(t, b.store, inbox.Lookup{MessageID: inIntake.MessageID},
+		"processed by consumer intake at T; a redelivery is skipped; its data was erased")
 }
 
 func purgeSuppliesMissingDigests(t *testing.T, b digestBench) {
