@@ -171,9 +171,11 @@ func (b digestBench) cancel(t *testing.T, id string) inbox.ChangeResult {
 func (b digestBench) isConflict(t *testing.T, key inbox.Key) bool {
 	t.Helper()
 	var firsts delivery.Firsts
-	seen, err := storeapi.InboxOf(b.store).Seen(t.Context(), key, &firsts)
-	require.NoError(t, err)
-	require.True(t, seen, "%+v", key)
+	require.NoError(t, b.store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+		outcomes, err := storeapi.InboxOf(b.store).TryBeginBatch(ctx, []inbox.Key{key}, delivery.BeginOptions{Firsts: &firsts})
+		require.Equal(t, []inbox.Outcome{inbox.Duplicate}, outcomes, "%+v", key)
+		return err
+	}))
 	return firsts.Of(key).Conflict
 }
 
