@@ -211,10 +211,3 @@ func (t *memoryRecords) moveDeadToReusedID(id identity) *memoryDead {
 
 	return dead
 }
-
-// deleteMessage deletes a message's retry, dead row and failure count. The caller holds the lock.
-func (t *memoryRecords) deleteMessage(id identity) {
-	delete(t.retrying, id)
-	delete(t.dead, id)
-	delete(t.failures, id)
-}

@@ -28,12 +28,22 @@
 --   $13  source or NULL
 --   $14  occurrence time in microseconds since the Unix epoch, or NULL
 --   $15  digest or NULL
+--
+-- The row usually exists, and an INSERT that conflicts would use up a sequence number.
 -- name: postpone
+WITH updated AS (
+    UPDATE inbox_stored
+    SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
+        last_error = $6::text, rejections = $7::int, due_at = now() + $11::bigint * interval '1 microsecond'
+    WHERE consumer = $1::text AND message_id = $2::text
+    RETURNING seq
+)
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
                           ordering_key, due_at, content_type, source, occurred_at, digest)
-VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::int, $8::text, $9::text,
-        $10::text, now() + $11::bigint * interval '1 microsecond', $12::text, $13::text,
-        timestamptz 'epoch' + $14::bigint * interval '1 microsecond', $15::bigint)
+SELECT $1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::int, $8::text, $9::text,
+       $10::text, now() + $11::bigint * interval '1 microsecond', $12::text, $13::text,
+       timestamptz 'epoch' + $14::bigint * interval '1 microsecond', $15::bigint
+WHERE NOT EXISTS (SELECT FROM updated)
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;

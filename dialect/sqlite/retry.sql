@@ -28,10 +28,13 @@
 --   ?13  source or NULL
 --   ?14  occurrence time in microseconds since the Unix epoch, or NULL
 --   ?15  digest or NULL
+--
+-- The row usually exists. Passing its sequence number keeps the INSERT from using up a new one.
 -- name: postpone
-INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
+INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
                           ordering_key, due_at, content_type, source, occurred_at, digest)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?11, ?12, ?13, ?14, ?15)
+VALUES ((SELECT seq FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2),
+        ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?11, ?12, ?13, ?14, ?15)
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;

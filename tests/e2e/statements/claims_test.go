@@ -31,7 +31,7 @@ const anyDueTime = int64(-1 << 56)
 const (
 	cursorColumn       = 0
 	idColumn           = 3
-	leaseExpiredColumn = 16 // only in inbox_stored
+	leaseExpiredColumn = 18 // only in inbox_stored
 )
 
 var (
@@ -160,6 +160,7 @@ func (d database) claimStatement(t *testing.T, table, variant string) statement 
 
 	if table == stored {
 		s.params += " queue topic"
+		s.columns += 2 // digest and must_run
 	}
 
 	if d.Engine == "postgres" {

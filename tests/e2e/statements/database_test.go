@@ -323,7 +323,7 @@ func (tx transaction) snapshot() snapshot {
 	columnsByTable := map[string][]string{
 		dedup:    {"consumer", recordID, "state", "recorded_at", "lease_until"},
 		failures: {"consumer", "message_id", "attempts"},
-		stored:   slices.Concat([]string{"consumer"}, queued, []string{"stripped"}),
+		stored:   slices.Concat([]string{"consumer"}, queued, []string{"stripped", "must_run"}),
 		outbox:   append([]string{"''"}, queued...),
 	}
 

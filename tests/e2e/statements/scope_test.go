@@ -328,8 +328,8 @@ func scopeCases(rows []row) []scopeCase {
 		},
 		{
 			statements:  []string{"lifecycle.move_record"},
-			args:        args{"seq": seq("c", "dead"), "id": "dead", "key": nil, "metadata": "{}", "error": "moved", "digest": 1},
-			wantChanges: "~stored:dead",
+			args:        args{"seq": seq("c", "dead"), "id": "moved", "key": nil, "metadata": "{}", "error": "failed", "digest": 1},
+			wantChanges: "-stored:dead +stored:moved",
 		},
 		{
 			statements:  []string{"lifecycle.delete_record"},
@@ -642,12 +642,18 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 
 func (c duplicateCase) checkLookups(tx transaction) {
 	single := tx.run("inbox.find_first", args{"consumer": "c", "id": c.id, "tenant": c.tenant, "key": c.key})
-	require.Equal(tx.t, c.original, strings.Join(single, ""))
+	require.Equal(tx.t, c.original, stateAndID(single))
 
 	// The batch's result starts with the position n, and has empty columns if no record matches.
 	messages := fmt.Sprintf(`[{"n":0,"id":%q,"tenant":%q,"key":%q}]`, c.id, c.tenant, c.key)
 	batch := tx.run("batch.find_batch_first", args{"consumer": "c", "messages": messages})
-	require.Equal(tx.t, c.original, strings.Trim(strings.Join(batch, ""), "0:"))
+	require.Equal(tx.t, c.original, stateAndID([]string{strings.TrimLeft(strings.Join(batch, ""), "0:")}))
+}
+
+// stateAndID returns the first two columns of a lookup's result, which has at most one row.
+func stateAndID(result []string) string {
+	columns := strings.Split(strings.Join(result, ""), ":")
+	return strings.Join(columns[:min(2, len(columns))], ":")
 }
 
 func (c duplicateCase) checkLease(tx transaction, store *inboxstore.Store, before snapshot) {
@@ -661,7 +667,8 @@ func (c duplicateCase) checkLease(tx transaction, store *inboxstore.Store, befor
 	requireSame(tx.t, expand(c.changes), tx.changes(before))
 }
 
-// checkAccept accepts the message together with three duplicates, and a message that replaces a dead one.
+// checkAccept accepts the message together with one that conflicts with a retry, two duplicates, and a message that
+// replaces a dead one.
 func (c duplicateCase) checkAccept(tx transaction, store *inboxstore.Store, before snapshot) {
 	wantID := c.id
 	wantChanges := c.changes + " +stored:" + c.id
@@ -678,7 +685,8 @@ func (c duplicateCase) checkAccept(tx transaction, store *inboxstore.Store, befo
 		identity{id: "dead", tenant: "t"}.incoming(),
 	)
 
-	require.NoError(tx.t, err)
+	require.ErrorIs(tx.t, err, outboxstore.ErrConflict)
+	require.True(tx.t, results[1].Conflict)
 	requireSame(tx.t, expand(wantChanges+" +dedup:dead ~stored:dead"), tx.changes(before))
 
 	const seqOf = `SELECT coalesce(max(seq), 0) FROM inbox_stored
@@ -728,7 +736,11 @@ func TestC1_DuplicatesMatchOnlyTheirTopicAndTenant(t *testing.T) {
 		d.try(t, func(tx transaction) {
 			appendTo := func(topic string, m identity) (seq int64) {
 				results, err := outboxstore.New(d.work).Append(tx.ctx, m.outgoing(topic))
-				require.NoError(t, err)
+				if topic == "z" { // a key on another topic is a conflict
+					require.ErrorIs(t, err, outboxstore.ErrConflict)
+				} else {
+					require.NoError(t, err)
+				}
 				return results[0].Seq
 			}
 

@@ -18,11 +18,12 @@ type signature struct {
 
 // signatures has the statements that the tests run, as "FILE.NAME". For the claims, see [database.claimStatement].
 var signatures = map[string]signature{
-	"batch.find_batch_first": {params: "consumer messages", columns: 3},
+	"batch.find_batch_first": {params: "consumer messages", columns: 6},
 	"inbox.exists":           {params: "consumer id", columns: 1},
-	"inbox.find_first":       {params: "consumer id tenant key", columns: 2},
+	"inbox.find_first":       {params: "consumer id tenant key", columns: 5},
 
-	"dead.bury":          {params: "consumer id topic payload metadata error failures tenant key digest orderingKey contentType source occurredAt"},
+	"dead.bury": {params: "consumer id topic payload metadata error failures tenant key " +
+		"digest orderingKey contentType source occurredAt"},
 	"dead.fail":          {params: "consumer id topic error increment inHandler", columns: 1},
 	"dead.failure_count": {params: "consumer id", columns: 1},
 	"dead.forget":        {params: "consumer id"},
@@ -59,7 +60,7 @@ var signatures = map[string]signature{
 	"outbox.renew":            {params: "leases duration", columns: 1},
 
 	"purge.copies":       {columns: 3},
-	"purge.delete_inbox": {params: "cutoff limit cursor", columns: 4},
+	"purge.delete_inbox": {params: "cutoff limit cursor", columns: 7},
 
 	"retry.behind":        {params: "queue id topic payload metadata tenant key orderingKey digest"},
 	"retry.find_stored":   {params: "queue consumer orderingKeys ids", columns: 2},
@@ -81,7 +82,7 @@ var signatures = map[string]signature{
 	"stored.renew":      {params: "leases duration", columns: 1},
 
 	"throttle.heads":         {params: "queue now tenant limit afterKey", columns: 4},
-	"throttle.lease":         {params: "queue now seqs state owner token until", columns: 16},
+	"throttle.lease":         {params: "queue now seqs state owner token until", columns: 18},
 	"throttle.leases":        {params: "queue now", columns: 4},
 	"throttle.leases_marked": {params: "queue now seqs endsAfter", columns: 4},
 	"throttle.lock":          {params: "consumer", columns: 8},
