@@ -45,6 +45,7 @@ const (
 //     a retry and then acked.
 //   - blocked: The message was stored until an earlier message with the same ordering key finishes.
 //   - filtered: A middleware acked the message without running the handler.
+//   - ignored: A cqrs processor has no handler for the message, which was acked without a record.
 type Tracer struct {
 	tracer              trace.Tracer
 	operation           string
