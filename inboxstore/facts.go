@@ -41,6 +41,7 @@ type fact struct {
 	at, finishedAt time.Time        // at is when an inbox row was recorded, a stored row is due, or the message last failed
 	stripped       bool             // the row has no content, and remains only to record a cancellation or an erasure
 	origin         rowformat.Origin // Store sets it only for a row that it has locked
+	uuid           string           // the message's UUID, which is set together with origin
 	digest         int64            // 0 if unknown
 	displaced      bool             // the row is dead or retrying, and a different message has taken its ID
 }

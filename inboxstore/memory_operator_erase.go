@@ -96,7 +96,13 @@ func (o *memoryOperator) eraseUnlocked(
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	var derived []derivedMessage
 	for id := range ids {
+		c, plan, err := o.planErasure(ctx, e, id)
+		if err != nil {
+			return err
+		}
+
 		counts, err := o.applyErasure(ctx, e, id)
 		if errors.Is(err, errLockWait) {
 			continue
@@ -107,8 +113,47 @@ func (o *memoryOperator) eraseUnlocked(
 
 		progress.add(counts)
 		delete(ids, id)
+
+		originalID := originalIDOfDeletable(e, c)
+		if originalID != "" && plan.changesRows() && !e.DryRun {
+			derived = append(derived, derivedMessage{messageRef: messageRef{consumer: c.consumer, id: c.id}, originalID: originalID})
+		}
 	}
 
+	for _, m := range derived {
+		if err := o.deleteIfRedundant(ctx, m); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// deleteIfRedundant deletes an erased message whose ID contains a hash of its payload, unless it is still needed. The
+// caller holds the mutex.
+func (o *memoryOperator) deleteIfRedundant(ctx context.Context, m derivedMessage) error {
+	rows, err := o.factsLocked(ctx, m.id)
+	if err != nil {
+		return err
+	}
+
+	originalRows, err := o.factsLocked(ctx, m.originalID)
+	if err != nil {
+		return err
+	}
+
+	var noRenames renameTimes
+	c := rows.rowsOfConsumer(m.consumer, m.id, noRenames)
+	if !c.isRedundantAfterErasure(originalRows.rowsOfConsumer(m.consumer, m.originalID, noRenames)) {
+		return nil
+	}
+
+	if c.inboxRow != nil {
+		o.dedup.remove(o.dedup.rows[messageIdentity(m.consumer, m.id)])
+	}
+	o.originals = slices.DeleteFunc(o.originals, func(row memoryOriginal) bool {
+		return row.Consumer == m.consumer && row.Envelope.Message.UUID == m.id
+	})
 	return nil
 }
 

@@ -292,6 +292,7 @@ func (r *record) fact(queue, state string) fact {
 		queue:  queue,
 		state:  state,
 		origin: r.origin,
+		uuid:   r.message.UUID,
 		digest: r.asCopy().KeyWithDigest().Digest,
 		Finding: inbox.Finding{
 			Seq:            r.seq,

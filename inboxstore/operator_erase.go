@@ -56,7 +56,10 @@ const erasePageSize = 600
 // Erase uses a short transaction for each message. After an error, the result counts the completed
 // work, and it is safe to call Erase again. An erasure by tenant reads all stored messages and
 // deduplication records. It cannot find a message that has no tenant; see [inbox.EraseResult.Unattributed].
-// An erasure by ID includes the "reused-" rows of that ID; see [Store.Find].
+// An erasure by ID includes the "reused-" rows of that ID; see [Store.Find]. Their IDs contain a hash
+// of the payload, so such a row is deleted entirely once its original ID is erased. It stays if it is
+// running, or reserves an idempotency key.
+//
 // An erasure without an ID also removes the tenant from the tables of package router/throttle, if they
 // exist.
 //
@@ -123,6 +126,7 @@ type eraser struct {
 	caller       eraseCaller
 	visited      map[messageRef]bool // the messages already visited, because several scans can find the same one
 	stayedLocked []lockedMessage     // the messages that stayed locked, for a second attempt in eraseAll
+	derived      []derivedMessage    // the erased messages whose IDs contain a hash, for deleteDerived
 	hasThrottles bool                // the erasure includes the tables of package router/throttle; checkAccess sets it
 
 	// unattributed holds the unfinished or dead messages whose tenant is unknown. They are not erased, although
@@ -148,6 +152,9 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	work := r.operator.db.Work()
 	detached := sqlrun.DetachIfPossible(ctx, work)
 	if err := r.eraseOthers(detached); err != nil {
+		return err
+	}
+	if err := r.deleteDerived(detached); err != nil {
 		return err
 	}
 
@@ -309,6 +316,12 @@ func (r *eraser) eraseReused(ctx context.Context) error {
 	var found []messageRef
 	err := r.operator.db.Do(ctx, func(ctx context.Context) (err error) {
 		found, err = r.operator.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, noLimit)
+		if err != nil {
+			return err
+		}
+
+		replayed, err := r.findReplayed(ctx)
+		found = append(found, replayed...)
 		return err
 	}, uow.ReadOnly())
 	if err != nil {
@@ -474,6 +487,9 @@ func (r *eraser) eraseCandidate(ctx context.Context, m messageRef) error {
 	if r.isLockConflict(err) {
 		r.stayedLocked = append(r.stayedLocked, lockedMessage{messageRef: m, plan: plan})
 	}
+	if err == nil && plan.originalID != "" {
+		r.derived = append(r.derived, derivedMessage{messageRef: m, originalID: plan.originalID})
+	}
 	if plan.unverified {
 		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
 	}
@@ -552,7 +568,9 @@ func (r *eraser) eraseMessage(
 				return nil
 			}
 
-			return r.operator.withLockWait(ctx, wait, func() error { return r.applyErasure(ctx, e, rows, plan) })
+			err = r.operator.withLockWait(ctx, wait, func() error { return r.applyErasure(ctx, e, rows, plan) })
+			plan.originalID = originalIDOfDeletable(e, rows)
+			return err
 		}, eraseTxOption(e))
 	})
 

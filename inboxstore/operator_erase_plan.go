@@ -27,6 +27,9 @@ type erasePlan struct {
 	tenant              string  // the message's tenant, if known
 	counts              inbox.EraseResult
 
+	// originalID is set once the plan is applied, if the message's rows may be deleted; see originalIDOfDeletable.
+	originalID string
+
 	// digests lists the selected inbox rows that have a digest, from which a reader could confirm a guessed payload.
 	digests []inbox.Key
 

@@ -129,7 +129,9 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, c *messageRows, rows [
 			return errRowsChanged
 		}
 
-		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
+		msg, origin := rowformat.Parse(row.queue, c.id, nil, metadata)
+		row.origin = origin
+		row.uuid = msg.UUID
 	}
 
 	reread, err := s.facts.read(ctx, c.id)

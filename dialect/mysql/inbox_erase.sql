@@ -45,6 +45,10 @@ SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END, m
 FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE (m.consumer > $1 OR m.consumer = $1 AND m.message_id > $2)
 ORDER BY m.consumer, m.message_id LIMIT $3;
 
+-- Returns the distinct consumers of inbox_messages.
+-- name: inbox_consumers
+{whole} {select_deep} k.consumer FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)};
+
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
 -- statements in find.sql, it skips from one consumer to the next in the index.
 --

@@ -45,6 +45,10 @@ SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END, m
 FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > ($1::text, $2::text)
 ORDER BY m.consumer, m.message_id LIMIT $3::int;
 
+-- Returns the distinct consumers of inbox_messages.
+-- name: inbox_consumers
+SELECT consumer FROM {consumers_of inbox_messages} AS k;
+
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
 -- statements in find.sql, it skips from one consumer to the next in the index.
 --

@@ -45,6 +45,15 @@ SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END, m
 FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > (?1, ?2)
 ORDER BY m.consumer, m.message_id LIMIT ?3;
 
+-- Returns the distinct consumers of inbox_messages.
+-- name: inbox_consumers
+WITH RECURSIVE taking(consumer) AS (
+    SELECT min(consumer) FROM inbox_messages
+    UNION ALL
+    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
+)
+SELECT consumer FROM taking WHERE consumer IS NOT NULL;
+
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
 -- statements in find.sql, it skips from one consumer to the next in the index.
 --

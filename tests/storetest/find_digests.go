@@ -40,6 +40,8 @@ func runDigestCases(t *testing.T, h FindHarness) {
 		"ErasureRemovesEveryDigest":               erasureRemovesEveryDigest,
 		"ErasureByTenantSparesTheOtherMessage":    erasureByTenantSparesTheOtherMessage,
 		"ErasureReachesTheFormerName":             erasureReachesTheFormerName,
+		"ErasureDeletesIDsWithAHash":              erasureDeletesIDsWithAHash,
+		"ErasureKeepsAReusedRowThatIsNeeded":      erasureKeepsAReusedRowThatIsNeeded,
 		"ErasureReachesTheIntake":                 erasureReachesTheIntake,
 		"PurgeSuppliesMissingDigests":             purgeSuppliesMissingDigests,
 	} {
@@ -480,6 +482,112 @@ func erasureByTenantSparesTheOtherMessage(t *testing.T, b digestBench) {
 		require.Equal(t, 1, erase(t).Canceled)
 
 		require.Equal(t, []inbox.State{inbox.StateCanceled, inbox.StateWaiting}, b.states(t, "c"))
+	})
+}
+
+// requireNoTrace checks that no table has a row with the ID, also not as the original of an edit.
+func (b digestBench) requireNoTrace(t *testing.T, id string) {
+	t.Helper()
+	require.Empty(t, b.states(t, id), id)
+	if !b.isSQL() {
+		return
+	}
+
+	work := b.store.UnitOfWork()
+	names := work.Dialect().Names()
+	for _, table := range []string{names.Inbox, names.Stored, names.Failures, names.Version + "_attempts"} {
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			ids, err := query[string](ctx, work, "SELECT message_id FROM "+table)
+			require.NotContains(t, ids, id, table)
+			return err
+		}))
+	}
+}
+
+func erasureDeletesIDsWithAHash(t *testing.T, b digestBench) {
+	// Each function stores m beside the message that has its ID, and returns the ID of its row.
+	states := map[string]func(m sent) string{
+		"dead": func(m sent) string {
+			require.NoError(t, b.buryAsConflict(t.Context(), m))
+			return ident.ReusedID(m.key())
+		},
+		"edited": func(m sent) string {
+			require.NoError(t, b.buryAsConflict(t.Context(), m))
+			_, err := b.store.EditDead(t.Context(), b.listDead(t)[0].Seq, inbox.Edit{Payload: []byte("corrected"), By: "ann"})
+			require.NoError(t, err)
+			return ident.ReusedID(m.key())
+		},
+		"retrying in a separate row": func(m sent) string {
+			details := m.details()
+			details.GeneratedID = true
+			details.DeliveredID = m.id
+			details.KeyConfirmed = false
+
+			row := m.withID(m.id + "#0123456789ABCDEFGHIJKLMNOP")
+			b.postponeWith(t, row, details)
+			return row.id
+		},
+	}
+
+	for state, store := range states {
+		for _, selection := range []string{"ID", "tenant"} {
+			first := placed.withID(state + ", erased by " + selection).of("customer")
+			second := paid.withID(first.id).of("customer")
+			b.process(t, first.key())
+			rowID := store(second)
+
+			erasure := inbox.Erasure{MessageID: first.id}
+			if selection == "tenant" {
+				erasure = inbox.Erasure{Tenant: first.tenant}
+			}
+
+			// A Memory does not keep the UUID of a replayed message, from which it would learn the original ID.
+			isKnown := b.isSQL() || selection == "ID" || state != "edited"
+
+			_, err := b.store.Erase(t.Context(), erasure)
+			require.NoError(t, err)
+
+			require.ErrorIs(t, b.buryAsConflict(t.Context(), second), delivery.ErrDuplicate)
+			if isKnown {
+				b.requireNoTrace(t, rowID)
+			}
+		}
+	}
+
+	t.Run("a replay of which only the inbox row is left", func(t *testing.T) {
+		replay := paid.key()
+		replay.MessageID = ident.ReusedID(paid.key())
+		b.process(t, replay)
+
+		_, err := b.store.Erase(t.Context(), inbox.Erasure{MessageID: paid.id})
+		require.NoError(t, err)
+
+		b.requireNoTrace(t, replay.MessageID)
+	})
+}
+
+func erasureKeepsAReusedRowThatIsNeeded(t *testing.T, b digestBench) {
+	t.Run("another tenant has the original ID", func(t *testing.T) {
+		erased := paid.of("customer")
+		b.process(t, placed.of("other").key())
+		require.NoError(t, b.buryAsConflict(t.Context(), erased))
+
+		_, err := b.store.Erase(t.Context(), inbox.Erasure{Tenant: erased.tenant})
+		require.NoError(t, err)
+
+		require.ErrorIs(t, b.buryAsConflict(t.Context(), erased), delivery.ErrDuplicate)
+	})
+
+	t.Run("its replay has reserved an idempotency key", func(t *testing.T) {
+		replay := paid.withID("18").key()
+		replay.IdempotencyKey = "payment-1"
+		replay.MessageID = ident.ReusedID(replay)
+		b.process(t, replay)
+
+		_, err := b.store.Erase(t.Context(), inbox.Erasure{MessageID: "18"})
+		require.NoError(t, err)
+
+		require.False(t, b.isConflict(t, inbox.Key{Consumer: consumer, MessageID: "19", IdempotencyKey: "payment-1"}))
 	})
 }
 

@@ -38,7 +38,7 @@ func CheckErasure(ctx context.Context, work *uow.UnitOfWork, box storage.Box) er
 func erasureTables(d dialect.Dialect, box storage.Box) (tables []table) {
 	names := d.Names()
 	privileges := map[string][]string{
-		names.Inbox:                 {"SELECT", "INSERT", "UPDATE"},
+		names.Inbox:                 readWrite,
 		names.Stored:                readWrite,
 		names.Stored + "_numbers":   {"SELECT", "INSERT"},
 		names.Failures:              readWrite,

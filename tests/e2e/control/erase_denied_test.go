@@ -119,6 +119,8 @@ func TestF5_EraseChangesNothingIfATableIsDenied(t *testing.T) {
 			requireDenied("DELETE", "inbox_failures")
 			requireDenied("INSERT", "inbox_stored")
 			requireDenied("INSERT", "inbox_messages")
+			requireDenied("UPDATE", "inbox_messages")
+			requireDenied("DELETE", "inbox_messages")
 
 			_, err := role.erase(inbox.Erasure{Tenant: f.tenant})
 			require.NoError(t, err)

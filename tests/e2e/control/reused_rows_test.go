@@ -71,7 +71,7 @@ func TestB8_F5_ReusedRowsBelongToTheOriginalID(t *testing.T) {
 		f.erase(inbox.Erasure{MessageID: "m1", Consumer: "audit"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: f.errorCount(0, "name = 'audit'")})
 		f.erase(inbox.Erasure{MessageID: "m1"}, inbox.EraseResult{Messages: 3, Canceled: 2, Errors: f.errorCount(0, "message_id <> '"+foreign+"'")})
 		require.Empty(t, f.dump(f.secret))
-		require.Contains(t, f.states(inbox.Lookup{MessageID: "m1"}), "billing "+first+" canceled")
+		require.Equal(t, []string{own[0]}, f.states(inbox.Lookup{MessageID: "m1"}), "the IDs of the other rows contain a hash")
 		require.Equal(t, []string{"billing " + foreign + " dead"}, f.states(inbox.Lookup{MessageID: "m2"}))
 	})
 }

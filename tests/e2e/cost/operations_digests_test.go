@@ -14,6 +14,7 @@ var digestOperations = []operation{
 		f.statement(ctx, "digests.sql lock_idle", "[1, 2]")
 		f.statement(ctx, "digests.sql scan_dead", 0, 0, page)
 		f.statement(ctx, "digests.sql scan_retries", retryQueue(subject.consumer), "", page)
+		f.statement(ctx, "inbox_erase.sql inbox_consumers")
 		f.statement(ctx, "inbox_erase.sql erase_digests", fmt.Sprintf(`[{"consumer": %q, "id": %q}]`, subject.consumer, f.id()))
 	}},
 }

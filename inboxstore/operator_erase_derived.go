@@ -1,0 +1,157 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// The ID of a "reused-" or "ID#DIGEST" row contains a hash of the payload, from which a reader could confirm a guess. An
+// erasure therefore deletes such a message entirely, once the erasure of its original ID keeps a resend from being stored.
+
+// derivedMessage is an erased message whose ID is derived from originalID and its content.
+type derivedMessage struct {
+	messageRef
+	originalID string
+}
+
+// originalIDOfDeletable returns the ID from which c.id is derived. It returns "" if there is none, or if the rows must
+// stay. c holds the rows from before the erasure, with their origins.
+func originalIDOfDeletable(e inbox.Erasure, c *messageRows) string {
+	// A running handler finds the erasure in these rows. It could otherwise store its error text afterward.
+	isLeased := func(f *fact) bool { return f != nil && (f.state == storedLeased || f.state == inboxLeased) }
+	if isLeased(c.inboxRow) || slices.ContainsFunc(c.stored, isLeased) {
+		return ""
+	}
+
+	isSelectedByOriginalID := e.MessageID != "" && e.MessageID != c.id
+	if rowformat.IsReused(c.id) && isSelectedByOriginalID {
+		return e.MessageID
+	}
+
+	for _, row := range c.stored {
+		if ident.IsReusedOf(c.id, row.uuid) {
+			return row.uuid
+		}
+
+		// A message whose ID a middleware has changed has no digest. Its resend gets this row again, without a look at
+		// the delivered ID.
+		id := row.origin.DeliveredID
+		isCopy := row.origin.GeneratedID && id != c.id && id == ident.MessageIDOfRow(c.id, row.origin)
+		if isCopy && row.digest != 0 {
+			return id
+		}
+	}
+
+	return ""
+}
+
+// isRedundantAfterErasure reports whether the erased, derived message in c has no purpose beside the rows of its
+// original ID.
+func (c *messageRows) isRedundantAfterErasure(original *messageRows) bool {
+	// The idempotency key must keep other messages from repeating the effect.
+	reservesKey := c.inboxRow != nil && c.inboxRow.IdempotencyKey != ""
+	if reservesKey || slices.ContainsFunc(c.stored, (*fact).hasData) {
+		return false
+	}
+
+	if row := original.currentRow(); row != nil {
+		return row.Erased
+	}
+
+	// Without any row, the original ID causes no conflict, so no resend would get the "reused-" ID.
+	isUnerasedFormerRow := func(f fact) bool { return f.digest != 0 && original.renames.isRowOfFormerName(c.consumer, f) }
+	hasRow := original.inboxRow != nil || slices.ContainsFunc(original.allConsumers, isUnerasedFormerRow)
+	return rowformat.IsReused(c.id) && !hasRow
+}
+
+// deleteDerived deletes the rows of the derived messages that have become redundant, each in a separate transaction. It
+// must follow the erasure of their original IDs.
+func (r *eraser) deleteDerived(ctx context.Context) error {
+	for _, m := range r.derived {
+		err := r.operator.db.Do(ctx, func(ctx context.Context) error {
+			return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error { return r.deleteIfRedundant(ctx, m) })
+		}, eraseTxOption(r.erasure))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error {
+	db := r.operator.db
+	c, err := r.operator.facts.readMessage(ctx, m.consumer, m.id)
+	if err != nil {
+		return err
+	}
+
+	original, err := r.operator.facts.readMessage(ctx, m.consumer, m.originalID)
+	if err != nil {
+		return err
+	}
+	if !c.isRedundantAfterErasure(original) {
+		return nil
+	}
+
+	for _, row := range c.stored {
+		if _, err := db.Exec(ctx, stmtDeleteStoredRow, row.queue, m.id); err != nil {
+			return err
+		}
+	}
+
+	for _, f := range c.allConsumers {
+		isOwn := f.Consumer == m.consumer || f.Consumer == rowformat.DeadHookConsumer(m.consumer)
+		if f.table != tableInbox || !isOwn || f.IdempotencyKey != "" {
+			continue
+		}
+		if _, err := db.Exec(ctx, stmtDeleteInboxRow, f.Consumer, m.id); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// findReplayed returns the inbox rows in the "reused-" range of the erasure's ID. The inbox row of a replayed
+// message outlasts its stored row, by which findReused finds it.
+func (r *eraser) findReplayed(ctx context.Context) (found []messageRef, err error) {
+	const pageSize = 10 // the range is usually empty
+	db := r.operator.db
+
+	consumers := []string{r.erasure.Consumer}
+	if r.erasure.Consumer == "" {
+		consumers, err = queryConsumers(ctx, db, "inbox_consumers")
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	scanRow := func(scan sqlrun.Scan) (m messageRef, err error) {
+		err = scan(&m.consumer, &m.id, new(*string), new(bool))
+		return m, err
+	}
+
+	from, to := ident.ReusedRange(r.erasure.MessageID)
+	for _, consumer := range consumers {
+		for after := from; ; {
+			page, err := sqlrun.All(ctx, db, "scan_processed", []any{consumer, after, pageSize}, scanRow)
+			if err != nil {
+				return nil, err
+			}
+
+			page = slices.DeleteFunc(page, func(m messageRef) bool { return m.consumer != consumer || m.id >= to })
+			found = append(found, page...)
+			if len(page) < pageSize {
+				break
+			}
+			after = page[len(page)-1].id
+		}
+	}
+
+	return slices.DeleteFunc(found, func(m messageRef) bool { return !rowformat.IsReused(m.id) }), nil
+}
