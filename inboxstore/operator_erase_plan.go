@@ -148,8 +148,9 @@ func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int
 		}
 	}
 
+	// Only its digest shows that the other message is not erased. Without one, it would be reported as erased too.
 	remainsInMainQueue := func(f *fact) bool { return f.queue == c.consumer && !f.displaced }
-	p.needsStrippedRow = c.isProcessed() && !slices.ContainsFunc(c.stored, remainsInMainQueue)
+	p.needsStrippedRow = c.isProcessed() && c.inboxRow.digest != 0 && !slices.ContainsFunc(c.stored, remainsInMainQueue)
 
 	p.counts = inbox.EraseResult{Messages: len(p.rows), Errors: attempts[tenant] + attempts[""]}
 	if p.deletesFailureCount {
