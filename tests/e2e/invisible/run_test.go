@@ -186,10 +186,13 @@ func (r *run) deliver(s step) {
 		}
 
 		results, err := r.inbox.AcceptOwn(r.ctx, inboxstore.Envelope{Consumer: r.rowConsumer(), Envelope: envelope})
+		if errors.Is(err, outboxstore.ErrConflict) { // a canceled message has the ID or key
+			err = nil
+		}
 		r.check(err)
 
 		if err == nil && s.op != resend {
-			r.report(s, results[0].Outcome)
+			r.report(s, results[0].Outcome, results[0].Conflict)
 		}
 	}
 }

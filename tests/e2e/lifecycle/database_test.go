@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jmoiron/sqlx"
 
@@ -54,6 +55,14 @@ func newDatabase(d *harness.Database) *database {
 		DB: sqlx.NewDb(d.DB, d.Engine), inbox: inboxstore.New(work), outbox: outboxstore.New(work),
 		other: uow.New(uow.SQL(d.DB), d.Dialect), tables: d.Tables, clear: d.Clear,
 	}
+}
+
+// sqlTime returns the value of a time column, at an offset from now.
+func (db *database) sqlTime(offset time.Duration) any {
+	if db.DriverName() == "postgres" {
+		return time.Now().Add(offset)
+	}
+	return time.Now().Add(offset).UnixMicro()
 }
 
 // writeEffect records a handler run in the handler's transaction.

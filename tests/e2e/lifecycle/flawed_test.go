@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
@@ -171,9 +172,7 @@ func (m *flawedMachine) send() { m.sendOrder(pick(m.t, m.sys.orders...)) }
 
 func (m *flawedMachine) sendOrder(o *order) {
 	if !o.viaBroker || (o.viaAccept && oneIn(m.t, 3)) {
-		m.note("accept", o)
-		m.model.accept(o)
-		require.NoError(m.t, m.sys.accept(m.t.Context(), o))
+		m.accept(o)
 		return
 	}
 
@@ -182,6 +181,19 @@ func (m *flawedMachine) sendOrder(o *order) {
 	}
 
 	m.deliver(o)
+}
+
+func (m *flawedMachine) accept(o *order) {
+	m.note("accept", o)
+	canceled := m.model.records[o.uuid()] == inbox.StateCanceled
+	m.model.accept(o)
+
+	err := m.sys.accept(m.t.Context(), o)
+	if canceled {
+		require.ErrorIs(m.t, err, outboxstore.ErrConflict)
+	} else {
+		require.NoError(m.t, err)
+	}
 }
 
 func (m *flawedMachine) deliver(o *order) {

@@ -168,6 +168,7 @@ func (m *machine) accept(r *record, due time.Time) call {
 	// After Service is set, a message handled under the bare name may be accepted and then skipped.
 	mustRefuse := known && m.cfg.Service == m.sys.app.cfg.Service
 	sequential := !m.overlapping
+	mustConflict := m.model.isJudgedAsCanceled(r) && sequential && m.cfg.Service == m.sys.app.cfg.Service
 	r.viaAccept = true
 	r.mainQueue = true
 	r.timed = r.timed || !due.IsZero()
@@ -176,8 +177,18 @@ func (m *machine) accept(r *record, due time.Time) call {
 	envelope := m.envelope(r, due)
 	return func() error {
 		results, err := m.sys.inbox.AcceptOwn(m.ctx, envelope)
-		if err != nil || results[0].Outcome != inboxstore.Accepted {
+		if errors.Is(err, outboxstore.ErrConflict) {
+			return m.model.checkConflict(r, results, sequential)
+		}
+		if err != nil {
 			return err
+		}
+
+		if mustConflict {
+			return fmt.Errorf("canceled: Accept reports no conflict for %s", r.id)
+		}
+		if results[0].Outcome != inboxstore.Accepted {
+			return nil
 		}
 
 		if mustRefuse {

@@ -55,7 +55,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 					m.appendDrawn(t)
 				}
 
-				for _, name := range drawDistinct(t, slices.Concat(names, []string{"pause", "cancel", "reschedule"}), 2+index(t, 7)) {
+				for _, name := range drawDistinct(t, slices.Concat(names, []string{"pause", "cancel", "reschedule", "append again", "requeue"}), 2+index(t, 7)) {
 					t.Log(name)
 					counts[name]++
 					outboxControls[name](m, t)
@@ -79,7 +79,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 				m.drain(t)
 			})
 
-			required := slices.Concat(names, delaySources, delayWriters, []string{"in time", "too late"})
+			required := slices.Concat(names, delaySources, delayWriters, []string{"in time", "too late", "append a conflict", "append a duplicate"})
 			if db != nil {
 				required = append(required, "a pause reaches its end")
 			}
@@ -109,7 +109,7 @@ func (m *outboxMachine) paused(topic string) bool {
 func drawOutboxRow(t *rapid.T) *outboxRow {
 	return &outboxRow{
 		topic: pick(t, "orders", "orders.eu", "mail"), tenant: pick(t, "t1", "t2", ""), key: pick(t, "a", "a", "b", ""),
-		fault: pick(t, nil, nil, errUnknown, errTooLarge),
+		fault: pick(t, nil, nil, errUnknown, errTooLarge), hasKey: oneIn(t, 3),
 	}
 }
 
@@ -220,23 +220,44 @@ func (m *controlledOutbox) requeue(t *rapid.T) {
 	m.rows = slices.Concat(kept, dead)
 }
 
-// appendAgain repeats a message after a purge that is within the retention. It must not add or revive a row.
+// appendAgain repeats a message, or a variant of it, after a purge that is within the retention. It must not add or
+// revive a row, and a conflict must not keep the other message of the call from being stored.
 func (m *controlledOutbox) appendAgain(t *rapid.T) {
 	_, err := m.store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour})
 	require.NoError(t, err)
 
 	r := pick(t, m.rows...)
-	if i := slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.canceled }); i >= 0 {
+	if i := slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.canceled || r.erased }); i >= 0 && oneIn(t, 2) {
 		r = m.rows[i]
 	}
 
-	results, err := m.store.AppendOwn(t.Context(), r.envelope())
-	require.NoError(t, err)
-	require.Equal(t, outboxstore.AlreadyEnqueued, results[0].Outcome)
-
-	if r.canceled {
-		require.True(t, results[0].Conflict, "appending the canceled message %s", r.id)
+	again := drawVariant(t, r.sent())
+	if again.id != r.id {
+		again.id = r.id
+		if r.hasKey { // without a key, another ID is simply a new message
+			again.id = "other"
+		}
 	}
+
+	conflict := r.canceled || (!r.erased && !r.sent().duplicates(again))
+	t.Logf("append %s after %+v", again, *r)
+	m.counts[map[bool]string{true: "append a conflict", false: "append a duplicate"}[conflict]]++
+
+	neighbor := drawOutboxRow(t)
+	m.register(neighbor)
+
+	results, err := m.store.AppendOwn(t.Context(), r.envelopeOf(again), neighbor.envelope())
+	if conflict {
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
+	} else {
+		require.NoError(t, err)
+	}
+
+	require.Len(t, results, 2)
+	require.Equal(t, outboxstore.AlreadyEnqueued, results[0].Outcome)
+	require.Equal(t, conflict, results[0].Conflict)
+	require.Equal(t, outboxstore.Enqueued, results[1].Outcome)
+	require.False(t, results[1].Conflict)
 }
 
 // drain requires that all messages are published, except the canceled messages, and that no table has erased data.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/delay"
@@ -26,9 +25,7 @@ var delayWriters = []string{"Append", "Stage", "Publisher", "AddHandler"}
 // appendDelayed adds a message with one or more conflicting delays. The delay with the highest precedence sets its due time.
 func (m *controlledOutbox) appendDelayed(t *rapid.T, writer string) {
 	r := drawOutboxRow(t)
-	r.id = strconv.Itoa(len(m.rows))
-	r.state = outboxstore.Pending
-	m.rows = append(m.rows, r)
+	m.register(r)
 	e := r.envelope()
 
 	sources := slices.Concat(delaySources, []string{writer})[pick(t, 0, 1, 2, 3, 3):]

@@ -69,6 +69,7 @@ type outboxRow struct {
 	id, key    string
 	topic      string
 	tenant     string
+	hasKey     bool  // it has an idempotency key, which no other row has
 	fault      error // the publisher's result
 	state      outboxstore.State
 	rejections int // of all classes
@@ -111,17 +112,37 @@ func (m *outboxMachine) add(t *rapid.T, key string, fault error) {
 }
 
 func (m *outboxMachine) append(t *rapid.T, r *outboxRow) {
-	r.id = strconv.Itoa(len(m.rows))
-	r.state = outboxstore.Pending
-	m.rows = append(m.rows, r)
+	m.register(r)
 	_, err := m.store.AppendOwn(t.Context(), r.envelope())
 	require.NoError(t, err)
 }
 
-func (r *outboxRow) envelope() outboxstore.Envelope {
-	e := outboxstore.Envelope{Topic: r.topic, Tenant: r.tenant, OrderingKey: r.key, DueAt: r.due, Message: message.NewMessage(r.id, []byte(marker(r.id)))}
-	e.Message.Metadata.Set("note", marker(r.id))
-	return e
+// register adds r to the model, with a new ID.
+func (m *outboxMachine) register(r *outboxRow) {
+	r.id = strconv.Itoa(len(m.rows))
+	r.state = outboxstore.Pending
+	m.rows = append(m.rows, r)
+}
+
+func (r *outboxRow) sent() sentMessage {
+	s := sentMessage{id: r.id, payload: marker(r.id), tenant: r.tenant}
+	if r.hasKey {
+		s.key = "key-" + r.id
+	}
+	return s
+}
+
+func (r *outboxRow) envelope() outboxstore.Envelope { return r.envelopeOf(r.sent()) }
+
+// envelopeOf returns s with the topic, ordering key and due time of r.
+func (r *outboxRow) envelopeOf(s sentMessage) outboxstore.Envelope {
+	msg := message.NewMessage(s.id, []byte(s.payload))
+	msg.Metadata.Set("note", marker(r.id))
+	if s.name != "" {
+		msg.Metadata.Set("name", s.name)
+	}
+
+	return outboxstore.Envelope{Topic: r.topic, Tenant: s.tenant, IdempotencyKey: s.key, OrderingKey: r.key, DueAt: r.due, Message: msg}
 }
 
 func (m *outboxMachine) Publish(_ string, messages ...*message.Message) error {

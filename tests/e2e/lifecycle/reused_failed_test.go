@@ -1,132 +1,174 @@
 package lifecycle_test
 
 import (
-	"fmt"
+	"cmp"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
-// TestA27_PayloadsOfAFailedIDAreKept sends several payloads before their ID is handled. Each
-// payload is handled at most once, and stays listed until it is handled or discarded. At the end,
-// replays must handle every listed payload.
+// differentMessages has sets of messages with one ID, none of which duplicates another.
+var differentMessages = [][]sentMessage{
+	{{id: "1", payload: "a"}, {id: "1", payload: "b"}, {id: "1", payload: "c"}},
+	{{id: "1", payload: "a"}, {id: "1", payload: "a", name: "Placed"}, {id: "1", payload: "a", name: "Paid"}},
+	{{id: "1", payload: "a", tenant: "t1"}, {id: "1", payload: "a", tenant: "t2"}, {id: "1", payload: "b"}},
+	{{id: "1", payload: "a", key: "k1"}, {id: "1", payload: "a", key: "k2"}, {id: "1", payload: "a", key: "k3"}},
+}
+
+// TestA27_PayloadsOfAFailedIDAreKept lets different messages with one ID fail side by side. Each stays listed until it is
+// handled or discarded. At the end, replays must handle every listed message.
+//
+// A message is handled at most once per ID. It can have two IDs if it gets a "reused-" row before its own ID is handled,
+// because that ID can become free again.
 func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
-	db := openDatabase(t, "sqlite")
-	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-		require.NoError(t, db.clear())
-		m := &reuseMachine{
-			sys:        newSystem(&config{}, db),
-			subscriber: pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
-		}
-		defer func() { require.NoError(t, m.sys.stop()) }()
+	t.Parallel()
 
-		m.restart(t)
-		var rows []listedPayload
-		owed := map[string]bool{}
-		for left := 2 + index(t, 10); left > 0 || len(rows) > 0; left-- {
-			require.Greater(t, left, -20, "replays make no progress")
-			result := reuseHandled
-			if left > 0 {
-				result = pick(t, reuseHandled, reuseFailed, reuseRetrying)
-			}
-
-			m.mu.Lock()
-			m.result = result
-			m.mu.Unlock()
-
-			if len(rows) == 0 || (left > 0 && oneIn(t, 2)) {
-				payload := pick(t, "a", "b", "c")
-				t.Logf("deliver %s (%s if it runs)", payload, result)
-				require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
-				owed[payload] = true
-			} else {
-				row := pick(t, rows...)
-				name := "replay"
-				apply := db.inbox.ReplayDead
-
-				if left <= 0 {
-					row = slices.MinFunc(rows, func(a, b listedPayload) int { return int(a.seq - b.seq) }) // a replay gets a new number
-				}
-
-				if !row.dead {
-					name = "retry"
-					apply = db.inbox.RetryNow
-				} else if left > 0 && oneIn(t, 3) {
-					name = "discard"
-					apply = db.inbox.DiscardDead
-					delete(owed, row.payload)
-				}
-
-				t.Logf("%s %+v (%s if it runs)", name, row, result)
-				_, err := apply(t.Context(), row.seq)
-				require.NoError(t, err)
-			}
-
-			testutil.EventuallyNoError(t, "the due messages to finish", func() error {
-				const query = "SELECT message_id FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?"
-				var due []string
-				err := db.Select(&due, query, time.Now().Add(time.Minute).UnixMicro())
-				if len(due) > 0 {
-					return fmt.Errorf("%q are due", due)
-				}
-				return err
-			}, testutil.Within(*timeout))
-
-			rows = listPayloads(t, db.inbox)
-			testutil.EventuallyNoError(t, "each payload to be listed, or committed once", func() error {
-				if !m.accountsFor(owed, rows) {
-					return fmt.Errorf("sent %v, listed %v", owed, rows)
-				}
-				return nil
-			}, testutil.Within(*timeout))
-		}
-	})
-}
-
-func (m *reuseMachine) accountsFor(owed map[string]bool, rows []listedPayload) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for payload := range owed {
-		if !slices.Contains(m.committed, payload) && !slices.ContainsFunc(rows, func(r listedPayload) bool { return r.payload == payload }) {
-			return false
-		}
-	}
-	return len(slices.Compact(slices.Sorted(slices.Values(m.committed)))) == len(m.committed)
-}
-
-type listedPayload struct {
-	seq     int64
-	payload string
-	dead    bool
-}
-
-func listPayloads(t *rapid.T, store *inboxstore.Store) (rows []listedPayload) {
-	waiting, err := store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
-
-	for _, listed := range waiting {
-		row, err := store.ReadWaiting(t.Context(), listed.Seq)
-		require.NoError(t, err)
-		rows = append(rows, listedPayload{row.Seq, string(row.Envelope.Message.Payload), false})
+	sqlEngines := []string{"sqlite", "postgres", "mariadb"}
+	if defaultRun {
+		sqlEngines = sqlEngines[:1]
 	}
 
-	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
+	for _, engine := range sqlEngines {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
 
-	for _, listed := range dead {
-		row, err := store.ReadDead(t.Context(), listed.Seq)
-		require.NoError(t, err)
-		rows = append(rows, listedPayload{row.Seq, string(row.Envelope.Message.Payload), true})
+			db := openDatabase(t, engine)
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
+				m := &failedIDMachine{
+					t: t, sys: startReuseSystem(t, db, drawReuseConfig(t)), messages: pick(t, differentMessages...),
+					owed: map[sentMessage]bool{}, hasTwoIDs: map[sentMessage]bool{},
+				}
+
+				for range 2 + index(t, 10) {
+					m.step()
+					m.check()
+				}
+
+				m.drain()
+			})
+		})
+	}
+}
+
+type failedIDMachine struct {
+	t         *rapid.T
+	sys       *reuseSystem
+	messages  []sentMessage
+	owed      map[sentMessage]bool // acked or accepted, and not discarded
+	hasTwoIDs map[sentMessage]bool
+	listed    []*listedMessage // from the last check
+}
+
+func (m *failedIDMachine) step() {
+	result := pick(m.t, runSucceeds, runPermanent, runPermanent, runFails, runFails)
+	m.sys.setResult(result)
+	m.t.Logf("the handler %s", result)
+
+	switch {
+	case oneIn(m.t, 12):
+		m.t.Log("restart")
+		m.sys.restart()
+
+	case len(m.listed) == 0 || !oneIn(m.t, 3):
+		m.send(pick(m.t, m.messages...))
+
+	default:
+		row := pick(m.t, m.listed...)
+		if row.dead() && oneIn(m.t, 3) {
+			m.discard(row)
+		} else {
+			m.runAgain(row)
+		}
+	}
+}
+
+func (m *failedIDMachine) send(s sentMessage) {
+	if !oneIn(m.t, 4) {
+		m.t.Log("deliver", s)
+		m.sys.deliver(s)
+		m.owed[s] = true
+		return
 	}
 
-	return rows
+	m.t.Log("accept", s)
+	if result := m.sys.accept(s); !result.Conflict {
+		m.owed[s] = true
+	}
+}
+
+func (m *failedIDMachine) discard(row *listedMessage) {
+	m.t.Log("discard", row)
+	delete(m.owed, row.sentMessage)
+
+	_, err := m.sys.sql.DiscardDead(m.t.Context(), row.seq)
+	require.NoError(m.t, err)
+}
+
+func (m *failedIDMachine) runAgain(row *listedMessage) {
+	m.t.Log("run again", row)
+	apply := m.sys.sql.RetryNow
+	if row.dead() {
+		apply = m.sys.sql.ReplayDead
+	}
+
+	_, err := apply(m.t.Context(), row.seq)
+	require.NoError(m.t, err)
+}
+
+// drain runs the listed messages until each has had its effect.
+func (m *failedIDMachine) drain() {
+	const maxRuns = 20
+	m.sys.setResult(runSucceeds)
+	m.t.Logf("the handler %s", runSucceeds)
+
+	for runs := 0; len(m.listed) > 0; runs++ {
+		require.Less(m.t, runs, maxRuns, "replays make no progress")
+
+		// A replay gives the row a new number, so every row gets its turn.
+		m.runAgain(slices.MinFunc(m.listed, func(a, b *listedMessage) int { return cmp.Compare(a.seq, b.seq) }))
+		m.check()
+	}
+}
+
+// check waits until each message that the inbox owes is listed or handled.
+func (m *failedIDMachine) check() {
+	require.EventuallyWithT(m.t, func(t *assert.CollectT) {
+		m.listed = m.sys.listFailed(t)
+		kept, _ := m.sys.committed()
+		for _, row := range m.listed {
+			kept = append(kept, row.sentMessage)
+		}
+		require.Subset(t, kept, slices.Collect(maps.Keys(m.owed)), "a message is lost")
+	}, *timeout, 2*time.Millisecond)
+
+	m.checkEffects()
+}
+
+// checkEffects requires that no message has more effects than IDs.
+func (m *failedIDMachine) checkEffects() {
+	found, err := m.sys.inbox.Find(m.t.Context(), inbox.Lookup{Consumer: reuseConsumer, MessageID: "1"})
+	require.NoError(m.t, err)
+
+	idIsHandled := slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.MessageID == "1" && f.State == inbox.StateHandled })
+	for _, row := range m.listed {
+		if row.reused && !idIsHandled {
+			m.hasTwoIDs[row.sentMessage] = true
+		}
+	}
+
+	effects, _ := m.sys.committed()
+	counts := map[sentMessage]int{}
+	for _, s := range effects {
+		counts[s]++
+		isDoubled := counts[s] > 2 || (counts[s] == 2 && !m.hasTwoIDs[s])
+		require.False(m.t, isDoubled, "%s has %d effects", s, counts[s])
+	}
 }

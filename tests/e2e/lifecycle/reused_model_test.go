@@ -1,325 +1,268 @@
 package lifecycle_test
 
 import (
-	"context"
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
-	"sync"
-	"testing"
-	"time"
-
-	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// TestA27_ReusedIDMatchesModel predicts the effects and stored messages when other payloads reuse a handled ID.
-func TestA27_ReusedIDMatchesModel(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			db := openDatabase(t, engine)
-			counts := coverage{}
-			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-				if db != nil {
-					require.NoError(t, db.clear())
-				}
-
-				m := &reuseMachine{
-					reuseModel: reuseModel{stored: map[storedCopy]string{}, counts: counts},
-					sys:        newSystem(&config{}, db),
-					subscriber: pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
-				}
-
-				t.Logf("batch %d, mode %v", m.subscriber.Batch, m.subscriber.Mode)
-				defer func() { require.NoError(t, m.sys.stop()) }()
-
-				m.restart(t)
-				for range 2 + index(t, 20) {
-					m.step(t)
-					m.compare(t)
-				}
-			})
-
-			counts.require(t, "restart", "replay", "discard", "bulk replay of a reuse", "skip", "skip after restart", reuseCertain, reuseUncertain)
-		})
-	}
-}
-
-// The results of a delivery.
+// The causes of a failure.
 const (
-	reuseHandled   = "handled"
-	reuseRetrying  = "retrying"
-	reuseFailed    = "dead after a failure"
-	reuseCertain   = "dead as a reuse"
-	reuseUncertain = "dead as a possible reuse"
+	causeHandler  = "the handler"
+	causeConflict = "a conflict"
 )
 
-type storedCopy struct {
-	payload string
-	reused  bool // its ID starts with "reused-"
+// knownMessage is a message that the inbox knows.
+type knownMessage struct {
+	sentMessage
+	state    inbox.State // waiting, dead, handled or canceled
+	cause    string      // of its last failure
+	reused   bool        // it has a "reused-" ID instead of its own
+	accepted bool        // it reserves its ID and key while it waits, unlike a broker's message
+	keyFreed bool        // it was erased when it did not hold its key
+	erased   bool
 }
 
-// reuseModel follows "Reused message IDs" in docs/behavior/identity.md.
+func (k *knownMessage) String() string {
+	return fmt.Sprintf("%s %s (reused: %t, cause: %s)", k.state, k.sentMessage, k.reused, k.cause)
+}
+
+func (k *knownMessage) dead() bool    { return k.state == inbox.StateDead }
+func (k *knownMessage) waiting() bool { return k.state == inbox.StateWaiting }
+func (k *knownMessage) failed() bool  { return k.dead() || k.waiting() }
+
+// reserves reports whether k keeps other messages with its ID or key from running.
+func (k *knownMessage) reserves() bool { return !k.failed() || (k.waiting() && k.accepted) }
+
+func (k *knownMessage) hasID(id string) bool { return k.id == id && !k.reused }
+
+// reuseModel predicts the effects, the hooks and the failed messages of a consumer whose messages share IDs and keys.
+// It has no state that a restart could clear.
 type reuseModel struct {
-	effects  []string              // the handled payloads; the first has the original ID
-	stored   map[storedCopy]string // the last result of each unfinished or dead message
-	received map[string]bool       // the payloads that had the original ID since the last restart
-	certain  bool                  // the original ID was handled since the last restart
-	counts   coverage
-
-	compensated []string // has the original ID once its message has been dead
+	cfg     reuseConfig
+	counts  coverage
+	known   []*knownMessage
+	effects []sentMessage
+	hooks   []sentMessage
 }
 
-// deliver applies a broker's delivery to the model. The dead hook has committed for a dead message, so only a replay runs it.
-func (m *reuseModel) deliver(c storedCopy, result string) {
-	if m.stored[c] != reuseFailed {
-		m.predict(c, result)
-		return
+func (m *reuseModel) where(match func(*knownMessage) bool) []*knownMessage {
+	return slices.DeleteFunc(slices.Clone(m.known), func(k *knownMessage) bool { return !match(k) })
+}
+
+func (m *reuseModel) first(match func(*knownMessage) bool) *knownMessage {
+	return append(m.where(match), nil)[0]
+}
+
+func (m *reuseModel) remove(k *knownMessage) {
+	m.known = m.where(func(other *knownMessage) bool { return other != k })
+}
+
+func (m *reuseModel) keyHolder(s sentMessage) *knownMessage {
+	return m.first(func(k *knownMessage) bool { return k.reserves() && !k.keyFreed && k.hasKeyOf(s) })
+}
+
+func (m *reuseModel) idHolder(id string) *knownMessage {
+	return m.first(func(k *knownMessage) bool { return k.reserves() && k.hasID(id) })
+}
+
+// holder returns the message that reserves the key or else the ID of s, or nil.
+func (m *reuseModel) holder(s sentMessage) *knownMessage {
+	return cmp.Or(m.keyHolder(s), m.idHolder(s.id))
+}
+
+// compensatedOriginal returns the dead letter that has the key or else the ID of s, if its hook has committed.
+// A hook commits once per ID and once per key, so it also covers the later deaths with either.
+func (m *reuseModel) compensatedOriginal(s sentMessage) *knownMessage {
+	i := slices.IndexFunc(m.hooks, s.hasKeyOf)
+	if i < 0 {
+		i = slices.IndexFunc(m.hooks, func(hook sentMessage) bool { return hook.id == s.id })
 	}
-
-	m.counts["skip after the hook"]++
-	m.received[c.payload] = true
-}
-
-// predict applies a delivery to the model. The handler has the given result if it runs.
-func (m *reuseModel) predict(c storedCopy, result string) {
-	if !c.reused {
-		m.received[c.payload] = true
-	}
-
-	runs := c.reused || len(m.effects) == 0
-	switch {
-	case runs && result == reuseHandled:
-		delete(m.stored, c)
-		m.effects = append(m.effects, c.payload)
-		m.certain = m.certain || !c.reused
-	case runs:
-		m.stored[c] = result
-		if result == reuseFailed && !c.reused {
-			m.compensated = []string{"id"}
-		}
-	case m.certain && c.payload == m.effects[0], slices.Contains(m.effects[1:], c.payload):
-		m.counts["skip"]++
-	case !m.certain && len(m.received) == 1:
-		m.counts["skip after restart"]++
-	case m.stored[storedCopy{c.payload, true}] == reuseRetrying: // a redelivery does not undo a replay
-	default:
-		result = reuseUncertain
-		if m.certain {
-			result = reuseCertain
-		}
-		m.counts[result]++
-		m.stored[storedCopy{c.payload, true}] = result
-	}
-}
-
-type reuseMachine struct {
-	reuseModel
-	sys        *system
-	subscriber router.SubscriberConfig
-	source     *broker
-	seqs       map[storedCopy]int64 // from the last comparison
-
-	mu        sync.Mutex
-	result    string // of the next handler runs
-	committed []string
-	hooks     []string // the IDs that OnDead received
-}
-
-func (m *reuseMachine) restart(t *rapid.T) {
-	require.NoError(t, m.sys.stop())
-	m.source = newBroker()
-	m.received = map[string]bool{}
-	m.certain = false
-
-	r, err := router.New(router.Config{
-		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
-		AcceptWarnings: []string{"database_can_lose_messages"},
-		Retry:          router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}, MaxAttempts: -1},
-		OnDead: func(_ context.Context, dead inbox.Dead) error {
-			m.record(&m.hooks, dead.MessageID)
-			return nil
-		},
-	}, nil)
-	require.NoError(t, err)
-
-	m.subscriber.Ordered = router.Off
-	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, m.subscriber), m.handle)
-	require.NoError(t, m.sys.launch(r))
-}
-
-func (m *reuseMachine) record(list *[]string, text string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	*list = append(*list, text)
-}
-
-func (m *reuseMachine) handle(msg *message.Message) error {
-	m.mu.Lock()
-	result := m.result
-	m.mu.Unlock()
-
-	commit := func() { m.record(&m.committed, string(msg.Payload)) }
-	switch {
-	case result == reuseRetrying:
-		return errInjected
-	case result == reuseFailed:
-		return middleware.Permanent(errInjected)
-	case m.subscriber.Mode == router.Leased:
-		commit()
+	if i < 0 {
 		return nil
 	}
 
-	return uow.AfterCommit(msg.Context(), commit)
+	withKey := m.first(func(k *knownMessage) bool { return k.dead() && k.hasID(m.hooks[i].id) && k.hasKeyOf(s) })
+	if withKey != nil {
+		return withKey
+	}
+	return m.first(func(k *knownMessage) bool { return k.dead() && k.hasID(s.id) })
 }
 
-func (m *reuseMachine) step(t *rapid.T) {
-	result := pick(t, reuseHandled, reuseHandled, reuseFailed, reuseRetrying)
-	if result == reuseRetrying && m.sys.sql == nil { // the memory store has no RetryNow
-		result = reuseFailed
-	}
-
-	m.mu.Lock()
-	m.result = result
-	m.mu.Unlock()
-
+// conflicts reports whether s, which does not run because of original, is a different message.
+func (m *reuseModel) conflicts(original *knownMessage, s sentMessage) bool {
 	switch {
-	case oneIn(t, 8):
-		t.Logf("restart")
-		m.counts["restart"]++
-		m.restart(t)
-
-	case len(m.stored) > 0 && oneIn(t, 4):
-		m.replayAll(t, result)
-	case len(m.stored) > 0 && oneIn(t, 3):
-		m.control(t, result)
-
+	case original.hasKeyOf(s):
+		m.counts["duplicate by key"]++
+	case original.erased:
+		m.counts["erased ID"]++
+	case original.duplicates(s):
+		m.counts["duplicate by content"]++
 	default:
-		payload := pick(t, "a", "b", "c")
-		if len(m.effects) == 0 {
-			payload = "a"
-		}
+		m.counts["conflict with a "+string(original.state)+" message"]++
+		return true
+	}
 
-		t.Logf("deliver %s (%s if it runs)", payload, result)
-		require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
-		m.deliver(storedCopy{payload: payload}, result)
+	return false
+}
+
+// failedBeside returns the failed message that has the ID of s and is a different one, or nil.
+func (m *reuseModel) failedBeside(s sentMessage) *knownMessage {
+	return m.first(func(k *knownMessage) bool { return k.failed() && k.hasID(s.id) && !k.duplicates(s) })
+}
+
+// displaced reports whether a different message has taken the ID of the failed message k.
+func (m *reuseModel) displaced(k *knownMessage) bool {
+	holder := m.idHolder(k.id)
+	return !k.reused && holder != nil && holder != k
+}
+
+// deliver predicts a broker's delivery. The handler has the given result if it runs.
+func (m *reuseModel) deliver(s sentMessage, result runResult) {
+	original := cmp.Or(m.holder(s), m.compensatedOriginal(s))
+	if original == nil {
+		if m.failedBeside(s) != nil {
+			m.counts["run beside a failed message"]++
+		}
+		m.run(&knownMessage{sentMessage: s}, result)
+		return
+	}
+
+	if m.conflicts(original, s) && !m.cfg.AcceptsReuse {
+		m.counts["store a conflict"]++
+		m.storeReused(&knownMessage{sentMessage: s, cause: causeConflict})
 	}
 }
 
-// replayAll replays the consumer's dead messages, which runs only the message with the original ID.
-func (m *reuseMachine) replayAll(t *rapid.T, result string) {
-	t.Logf("replay all (%s if it runs)", result)
-	var want inboxstore.Changed
-	for c, state := range maps.Clone(m.stored) {
-		switch {
-		case state == reuseRetrying:
-		case c.reused:
-			m.counts["bulk replay of a reuse"]++
-			want.Skipped++
-		default:
-			want.Changed++
-			m.predict(c, result)
-		}
-	}
+// accept predicts a call of Accept, and returns whether it stores s, and whether it fails with a conflict.
+func (m *reuseModel) accept(s sentMessage, result runResult) (stored, conflict bool) {
+	// The call looks for a compensated message only by its ID. Unlike a delivery, it does not take the place of a retry.
+	compensated := m.compensatedOriginal(sentMessage{id: s.id})
+	retry := m.first(func(k *knownMessage) bool { return k.waiting() && k.hasID(s.id) })
+	original := cmp.Or(m.holder(s), compensated, retry)
 
-	got, err := m.sys.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
-	require.NoError(t, err)
-	require.Equal(t, want.Changed, got.Changed, "replayed messages")
-	require.Equal(t, want.Skipped, got.Skipped, "skipped messages")
-}
-
-// control retries, replays or discards a stored message.
-func (m *reuseMachine) control(t *rapid.T, result string) {
-	c := pick(t, slices.SortedFunc(maps.Keys(m.stored), func(a, b storedCopy) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })...)
-	name := "replay"
-	apply := m.sys.inbox.ReplayDead
-	if m.stored[c] == reuseRetrying {
-		name = "retry"
-		apply = m.sys.sql.RetryNow
-	} else if oneIn(t, 3) {
-		name = "discard"
-		apply = m.sys.inbox.DiscardDead
-	}
-
-	t.Logf("%s %+v (%s if it runs)", name, c, result)
-	m.counts[name]++
-	changed, err := apply(t.Context(), m.seqs[c])
-	require.NoError(t, err)
-	require.Equal(t, 1, changed.Changed)
-
-	delete(m.stored, c)
-	if name != "discard" {
-		m.predict(c, result)
-	}
-}
-
-// compare waits until no stored message is due or running, and the system matches the model.
-func (m *reuseMachine) compare(t *rapid.T) {
-	ctx := t.Context()
-	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		got := map[storedCopy]string{}
-		m.seqs = map[storedCopy]int64{}
-		add := func(seq int64, msg *message.Message, result string) {
-			c := storedCopy{string(msg.Payload), strings.HasPrefix(msg.UUID, "reused-")}
-			require.NotContains(t, got, c, "a message has two rows")
-			got[c] = result
-			m.seqs[c] = seq
-		}
-
-		if m.sys.sql != nil {
-			waiting, err := m.sys.sql.ListWaiting(ctx, inboxstore.DeadFilter{})
-			require.NoError(t, err)
-
-			for _, listed := range waiting {
-				row, err := m.sys.sql.ReadWaiting(ctx, listed.Seq)
-				require.NoError(t, err)
-				require.True(t, inBackoff(row.Envelope.DueAt))
-				add(row.Seq, row.Envelope.Message, reuseRetrying)
-			}
-		} else {
-			stored, err := m.sys.inbox.Stored(ctx, "billing")
-			require.NoError(t, err)
-			require.Zero(t, stored.Waiting)
-		}
-
-		dead, err := m.sys.inbox.ListDead(ctx, inboxstore.DeadFilter{})
-		require.NoError(t, err)
-
-		for _, listed := range dead {
-			row, err := m.sys.inbox.ReadDead(ctx, listed.Seq)
-			require.NoError(t, err)
-			add(row.Seq, row.Envelope.Message, reuseResult(row.LastError))
-		}
-
-		m.mu.Lock()
-		defer m.mu.Unlock()
-
-		require.Equal(t, m.effects, m.committed)
-		require.Equal(t, m.stored, got)
-		require.Equal(t, m.compensated, m.hooks)
-	}, *timeout, time.Millisecond)
-}
-
-// reuseResult classifies the error of a dead message.
-func reuseResult(cause string) string {
 	switch {
-	case strings.Contains(cause, "may already have been processed"):
-		return reuseUncertain
-	case strings.Contains(cause, "message_id_reused"):
-		return reuseCertain
-	case strings.Contains(cause, errInjected.Error()):
-		return reuseFailed
+	case original == nil:
+	case original.state == inbox.StateCanceled:
+		m.counts["accept a canceled message"]++
+		return false, true
+	default:
+		return false, m.conflicts(original, s)
 	}
 
-	return cause
+	if dead := m.failedBeside(s); dead != nil {
+		m.counts["accept beside a dead message"]++
+		m.storeReused(dead)
+	}
+
+	m.remove(m.first(func(k *knownMessage) bool { return k.dead() && k.hasID(s.id) }))
+	m.runAccepted(&knownMessage{sentMessage: s, accepted: true}, result)
+	return true, false
+}
+
+// runAccepted predicts the turn of an accepted message. It is skipped if a dead letter with its key is compensated.
+func (m *reuseModel) runAccepted(k *knownMessage, result runResult) {
+	dead := m.compensatedOriginal(k.sentMessage)
+	if dead == nil || !dead.hasKeyOf(k.sentMessage) {
+		m.run(k, result)
+	}
+}
+
+// storeReused makes k a "reused-" dead letter. There is one per ID, content, tenant and key, and it stays replayed once
+// an operator has replayed it. storeReused reports whether k has become that letter.
+func (m *reuseModel) storeReused(k *knownMessage) bool {
+	m.remove(k)
+
+	twin := m.first(func(other *knownMessage) bool { return other.reused && other.sentMessage == k.sentMessage })
+	if twin != nil && !twin.dead() {
+		return false
+	}
+	m.remove(twin)
+
+	k.state = inbox.StateDead
+	k.reused = true
+	k.accepted = true
+	m.known = append(m.known, k)
+	return true
+}
+
+// run predicts a run of the handler. The message takes the place of its failed duplicates, but of no other message.
+func (m *reuseModel) run(k *knownMessage, result runResult) {
+	m.known = m.where(func(other *knownMessage) bool {
+		superseded := !k.reused && other.failed() && other.hasID(k.id) && other.duplicates(k.sentMessage)
+		return other != k && !superseded
+	})
+	m.known = append(m.known, k)
+
+	switch result {
+	case runSucceeds:
+		k.state = inbox.StateHandled
+		m.effects = append(m.effects, k.sentMessage)
+	case runFails:
+		k.state = inbox.StateWaiting
+		k.cause = causeHandler
+	default:
+		k.state = inbox.StateDead
+		k.cause = causeHandler
+		m.runHook(k)
+	}
+}
+
+func (m *reuseModel) runHook(k *knownMessage) {
+	hasRun := slices.ContainsFunc(m.hooks, func(hook sentMessage) bool { return hook.id == k.id || hook.hasKeyOf(k.sentMessage) })
+	if m.cfg.DeadHook && !k.reused && !hasRun {
+		m.hooks = append(m.hooks, k.sentMessage)
+	}
+}
+
+// retry predicts the due retry of k. A broker's message is judged again, because it has reserved nothing.
+func (m *reuseModel) retry(k *knownMessage, result runResult) {
+	if m.displaced(k) {
+		m.counts["retry a displaced message"]++
+	}
+
+	m.remove(k)
+	if k.accepted {
+		m.runAccepted(k, result)
+	} else {
+		m.deliver(k.sentMessage, result)
+	}
+}
+
+// replay predicts the replay of k by its row number, and reports whether it runs.
+func (m *reuseModel) replay(k *knownMessage, result runResult) bool {
+	if m.keyHolder(k.sentMessage) != nil {
+		return false
+	}
+
+	if m.displaced(k) {
+		m.counts["replay a displaced message"]++
+		if !m.storeReused(k) {
+			return false
+		}
+	}
+
+	m.run(k, result)
+	return true
+}
+
+// erase withdraws the failed messages with an ID, and makes the ID match any content.
+func (m *reuseModel) erase(id string) {
+	for _, k := range m.where(func(k *knownMessage) bool { return k.id == id }) {
+		if m.displaced(k) {
+			m.remove(k)
+			continue
+		}
+
+		// A dead message has freed its key, and a broker's retry may have lost its key to another message.
+		if k.dead() || (!k.reserves() && m.keyHolder(k.sentMessage) != nil) {
+			k.keyFreed = true
+		}
+		if k.failed() {
+			k.state = inbox.StateCanceled
+		}
+		k.erased = true
+	}
 }

@@ -1,7 +1,6 @@
 package lifecycle_test
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -55,6 +54,7 @@ type storedCommand struct {
 	attempts, crashes  int
 	replayed           bool
 	sentPayload        string // before any edit
+	storedTenant       string // set by describe
 }
 
 func (r *storedCommand) String() string  { return r.consumer + "/" + r.storedID }
@@ -74,8 +74,7 @@ type intakeModel struct {
 	compensated []commandName
 	hookIDs     map[commandName]string // the ID under which the hook is recorded for each of those names
 	reused      []reusedCommand
-	arrivals    map[commandName]*idArrivals
-	retained    []commandName // the IDs and keys for which an intake's handler has committed a write
+	retained    []command // the messages for which an intake's handler has committed a write
 
 	runs, effects, hooks, debits []string
 }
@@ -108,14 +107,13 @@ func (m *intakeModel) holder(names []commandName) *storedCommand {
 	return m.first(func(r *storedCommand) bool { return (r.pending() || r.finished()) && shareName(r.names, names) })
 }
 
-// isRetained reports whether an intake skips r, because its handler has already written for that ID or key.
-// No operation ends that, because no sequence outlasts the retention. The throttled consumer is not affected.
-func (m *intakeModel) isRetained(r *storedCommand) bool {
-	return !r.throttled() && shareName(r.sourceNames(), m.retained)
-}
-
+// isDuplicate reports whether another message keeps r from running. An intake also skips a message for which its handler
+// has already written. No operation ends that, because no sequence outlasts the retention.
 func (m *intakeModel) isDuplicate(r *storedCommand) bool {
-	return m.holder(r.names) != nil || m.isRetained(r)
+	if !r.throttled() {
+		return m.originalInIntake(r) != nil
+	}
+	return m.holder(r.names) != nil
 }
 
 // retrying reports whether r is unfinished and has failed, possibly before a replay. A duplicate is never retried.
@@ -134,11 +132,18 @@ func (m *intakeModel) described(c command) *storedCommand {
 		key = c.source + " " + key // private to the intake
 	}
 
-	if m.cfg.SetsTenant && key != "" {
-		key = c.tenant + " " + key
+	tenant := ""
+	if m.cfg.SetsTenant {
+		tenant = c.tenant
+	}
+	if tenant != "" && key != "" {
+		key = tenant + " " + key
 	}
 
-	return &storedCommand{command: c, consumer: throttledConsumer, storedID: id, sentPayload: c.payload, names: append(c.sourceNames(), commandNames(throttledConsumer, id, key)...)}
+	return &storedCommand{
+		command: c, consumer: throttledConsumer, storedID: id, storedTenant: tenant, sentPayload: c.payload,
+		names: append(c.sourceNames(), commandNames(throttledConsumer, id, key)...),
+	}
 }
 
 func withPrefix(name string) string {
@@ -150,80 +155,70 @@ func withPrefix(name string) string {
 
 // deliver passes a broker's message to its intake, where describe has the given result.
 func (m *intakeModel) deliver(c command, describe runResult) {
-	r := &storedCommand{command: c, consumer: c.source, storedID: c.id, names: c.sourceNames()}
+	r := &storedCommand{command: c, consumer: c.source, storedID: c.id, sentPayload: c.payload, names: c.sourceNames()}
 	m.store(r)
 	m.runIntake(r, describe)
 }
 
 func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
-	next := m.described(r.command)
-	sameID := m.row(throttledConsumer, next.storedID)
-	rival := m.holder(next.names)
-	if sameID != nil && (!sameID.dead() || !sameID.replaceableBy(r.command)) {
-		rival = sameID
-	}
-
-	// A redelivery finds its dead message, even if describe has begun to prefix IDs.
-	unprefixed := m.first(func(old *storedCommand) bool {
-		return old.throttled() && old.dead() && old.source == r.source && old.id == r.id
-	})
-	predecessor := cmp.Or(sameID, unprefixed)
-
-	arrivals := m.recordArrival(r.command)
-
-	switch original := m.holder(r.names); {
-	case original != nil:
-		m.counts["duplicate of "+string(original.state)]++
-		m.skipInIntake(r, arrivals)
-	case m.isRetained(r):
-		m.counts["duplicate of a retained message"]++
-		m.skipInIntake(r, arrivals)
+	switch {
+	case m.displacedInIntake(r):
+		m.counts["conflict in the intake"]++
+		m.storeConflict(r, command{})
+	case m.isDuplicate(r):
+		m.counts["duplicate in the intake"]++
 	case m.duplicatesCompensated(r):
 		m.counts["duplicate of a compensated message"]++
-		m.skipInIntake(r, arrivals)
 
 	case describe != runSucceeds:
 		m.counts["describe "+string(describe)]++
 		m.fail(r, describe == runPermanent)
 		return
 
-	case predecessor != nil && m.isCompensated(predecessor) && predecessor.replaceableBy(r.command):
-		m.counts["ID of a compensated message"]++
-		m.commitIntake(r.command) // only the target skips the message, so the intake's handler succeeds
-
-		if predecessor.isIDReusedBy(r.command) { // even if message_id_reused is accepted
-			m.storeSkipped(next)
-		}
-
-	case rival == nil:
-		if sameID != nil {
-			m.counts["replace a dead message"]++
-		}
-
-		if predecessor != nil {
-			m.supersede(predecessor, r.command)
-		}
-
-		m.remove(unprefixed)
-		m.store(next)
+	default: // the intake's handler succeeds, even if the target does not accept the message
+		m.transfer(r.command)
 		m.commitIntake(r.command)
-
-	case rival.differsFrom(r.command):
-		m.counts["collision"]++
-		r.state = inbox.StateDead
-		return
-
-	default:
-		m.counts["identical content"]++
-		m.commitIntake(r.command) // only the target skips the message, so the intake's handler succeeds
-
-		// The duplicate of a finished message is finished too, unless it would reserve a free key.
-		if rival.finished() && (r.key == "" || shareName(rival.names, []commandName{{consumer: throttledConsumer, key: next.names[len(next.names)-1].key}})) {
-			m.stored = append(m.stored, &storedCommand{command: r.command, names: r.names, state: inbox.StateHandled})
-		}
 	}
 
 	m.remove(r)
+}
+
+// transfer passes c from its intake to the target.
+func (m *intakeModel) transfer(c command) {
+	next := m.described(c)
+	deadCopy := m.deadCopy(c)
+	original := m.originalInTarget(next)
+
+	switch {
+	case deadCopy != nil && m.isCompensated(deadCopy):
+		m.counts["resend of a compensated message"]++
+
+	case original == nil:
+		m.remove(deadCopy)
+		if dead := m.row(throttledConsumer, next.storedID); dead != nil && !dead.asStored().duplicates(next.asStored()) {
+			m.counts["displace a dead message"]++
+			m.storeReused(dead, command{})
+		}
+		m.store(next)
+
+	case next.isOtherStep(original):
+		m.counts["other step"]++
+		step := c
+		step.payload = c.payloadBytes()
+		m.storeConflict(next, step)
+
+	case !original.asStored().duplicates(next.asStored()):
+		m.counts["conflict in the target"]++
+		m.storeConflict(next, command{})
+
+	default:
+		m.counts["duplicate in the target"]++
+
+		// The duplicate of a finished message is finished too, unless it would reserve a free key.
+		if original.finished() && (c.key == "" || original.asStored().hasKeyOf(next.asStored())) {
+			m.stored = append(m.stored, &storedCommand{command: c, sentPayload: c.payload, names: c.sourceNames(), state: inbox.StateHandled})
+		}
+	}
 }
 
 // ownNames returns the ID and the key of r under its own consumer.
@@ -258,29 +253,12 @@ func (m *intakeModel) duplicatesCompensated(r *storedCommand) bool {
 
 // commitIntake records that an intake's handler has succeeded for c, with its write, if any.
 func (m *intakeModel) commitIntake(c command) {
-	arrivals := m.arrivals[c.sourceNames()[0]]
-	arrivals.original = c
-	arrivals.handled = true
-
 	if !m.cfg.Access.writes() {
 		return
 	}
 
 	m.debits = append(m.debits, formatDebit(c.source, c.id, c.key))
-	m.retained = append(m.retained, c.sourceNames()...)
-}
-
-// replaceableBy reports whether other, with the ID of the dead message c, is its redelivery. Only a different
-// message from another intake is not.
-func (c command) replaceableBy(other command) bool {
-	return c.source == other.source || c.source == viaAccept || !c.differsFrom(other)
-}
-
-func (c command) differsFrom(other command) bool {
-	if c.source == viaAccept {
-		return c.payload != other.payload
-	}
-	return c.key != other.key || c.commandContent != other.commandContent // the key is in the metadata
+	m.retained = append(m.retained, c)
 }
 
 func (m *intakeModel) runHandler(r *storedCommand, result runResult) {

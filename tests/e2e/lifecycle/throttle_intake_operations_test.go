@@ -164,7 +164,7 @@ func (s *intakeSystem) crashLoop(step intakeStep) error {
 // restartWith updates the pending rows with a time in the past, and runs the throttled consumer.
 func (s *intakeSystem) restartWith(assignments string) error {
 	update := s.db.Rebind("UPDATE inbox_stored SET " + assignments + " WHERE consumer = ? AND state = 'accepted'")
-	if _, err := s.db.Exec(update, s.sqlTime(-time.Minute), throttledConsumer); err != nil {
+	if _, err := s.db.Exec(update, s.db.sqlTime(-time.Minute), throttledConsumer); err != nil {
 		return err
 	}
 	return s.runTarget()
@@ -204,8 +204,10 @@ func (s *intakeSystem) giveUpAll(intakeStep) error {
 	return err
 }
 
+// replayOne omits a message that would run under a "reused-" ID. TestA27_ReusedIDMatchesModel covers those.
 func (s *intakeSystem) replayOne(step intakeStep) error {
-	return s.change(step, (*storedCommand).dead, func(r *storedCommand, seq int64) (inboxstore.Changed, error) {
+	keepsID := func(r *storedCommand) bool { return r.deadInTarget() || (r.dead() && !s.displacedInIntake(r)) }
+	return s.change(step, keepsID, func(r *storedCommand, seq int64) (inboxstore.Changed, error) {
 		if s.replay(r) && !r.throttled() {
 			s.runIntake(r, step.describeResult())
 		}

@@ -6,97 +6,113 @@ import (
 	"strings"
 )
 
-// This file has the rules of intakeModel for "Reused message IDs" in docs/behavior/identity.md.
-// The router of the intakes runs for a whole sequence, so it remembers every ID. An intake is a separate consumer,
-// whose message stays handled if an operator cancels the target's message.
+// This file applies the rule of known_id_test.go to intakeModel. An intake and its target are separate consumers. The
+// intake compares the messages that it receives, and the target compares them as they are stored.
 
 // reusedCommand is a dead letter whose ID starts with "reused-". No operation selects it, and a bulk replay must skip it.
-type reusedCommand struct{ consumer, id, key, payload string }
+type reusedCommand struct {
+	consumer string
+	sent     sentMessage
+	step     command // set if only its intake tells it from the original; see isOtherStep
+	payload  string  // after any edit
+}
 
 func formatReused(payload string) string { return "reused " + strconv.Quote(payload) }
-
-// idArrivals describes the deliveries of one ID to an intake.
-type idArrivals struct {
-	original command // the last message for which the intake's handler has succeeded, or else the first to arrive
-	handled  bool    // the handler has succeeded for original
-	mixed    bool    // different messages have arrived
-}
 
 // payloadBytes returns the payload as it is compared, without the difference between nil and empty.
 func (c command) payloadBytes() string { return strings.TrimSuffix(c.payload, "nil") }
 
-// isOtherMessage reports whether other, which has the ID of c, is a different message.
-func (c command) isOtherMessage(other command) bool {
-	if c.key != "" && other.key != "" {
-		return c.key != other.key
-	}
-	return c.payloadBytes() != other.payloadBytes()
+// asReceived returns c as its intake compares it.
+func (c command) asReceived() sentMessage {
+	return sentMessage{id: c.id, payload: c.payloadBytes(), key: c.key}
 }
 
-// isIDReusedBy reports whether c is another message than the dead message r, whose ID it has.
-func (r *storedCommand) isIDReusedBy(c command) bool {
-	dead := r.command
-	if r.source == c.source { // an operator's edit does not count as a second payload
-		dead.payload = r.sentPayload
-	}
-	return dead.isOtherMessage(c)
+// unedited returns r as its producer has sent it. An edit does not change how a message is compared.
+func (r *storedCommand) unedited() command {
+	c := r.command
+	c.payload = r.sentPayload
+	return c
 }
 
-// recordArrival adds c to the deliveries of its ID, and returns them.
-func (m *intakeModel) recordArrival(c command) *idArrivals {
-	id := c.sourceNames()[0]
-	if m.arrivals[id] == nil {
-		m.arrivals[id] = &idArrivals{original: c}
-	}
-
-	arrivals := m.arrivals[id]
-	if arrivals.original.isOtherMessage(c) {
-		arrivals.mixed = true
-	}
-	return arrivals
-}
-
-// skipInIntake stores r, which its intake skips, if it is not the message that the intake has handled under its ID.
-func (m *intakeModel) skipInIntake(r *storedCommand, arrivals *idArrivals) {
-	isReuse := arrivals.original.isOtherMessage(r.command)
-	if !arrivals.handled { // the router cannot tell which payload was handled, so it stores each later one
-		isReuse = arrivals.mixed
-	}
-	if !isReuse {
-		return
-	}
-
-	m.counts["skip a reused ID"]++
-	if !m.cfg.AcceptsReuse {
-		m.storeSkipped(r)
-	}
-}
-
-// storeSkipped stores a skipped message with a reused ID, unless its idempotency key shows that it is a duplicate.
-func (m *intakeModel) storeSkipped(r *storedCommand) {
-	key := r.ownNames()[1:]
-	if m.holder(key) == nil && !shareName(key, m.retained) {
-		m.storeReused(r)
-	}
-}
-
-// supersede stores the target's dead message if c, which takes its place, is a different message.
-func (m *intakeModel) supersede(dead *storedCommand, c command) {
-	if !dead.isIDReusedBy(c) {
-		return
-	}
-
-	m.counts["supersede a dead message"]++
-	if !m.cfg.AcceptsReuse {
-		m.storeReused(dead)
-	}
-}
-
-// storeReused adds a "reused-" row for r, unless its consumer has one with the same ID, key and payload.
-func (m *intakeModel) storeReused(r *storedCommand) {
+// asStored returns r as its own consumer compares it.
+func (r *storedCommand) asStored() sentMessage {
 	names := r.ownNames()
-	row := reusedCommand{consumer: r.consumer, id: r.storedID, key: names[len(names)-1].key, payload: r.payloadBytes()}
-	if !slices.Contains(m.reused, row) {
-		m.reused = append(m.reused, row)
+	return sentMessage{id: r.storedID, payload: r.unedited().payloadBytes(), tenant: r.storedTenant, key: names[len(names)-1].key}
+}
+
+// originalInIntake returns the message that has the key or else the ID of r in its intake, or nil.
+func (m *intakeModel) originalInIntake(r *storedCommand) *command {
+	for _, name := range slices.Backward(r.sourceNames()) {
+		if holder := m.holder([]commandName{name}); holder != nil {
+			original := holder.unedited()
+			return &original
+		}
+
+		for _, original := range m.retained {
+			if slices.Contains(original.sourceNames(), name) {
+				return &original
+			}
+		}
 	}
+
+	return nil
+}
+
+// displacedInIntake reports whether a different message has the ID of r in its intake.
+func (m *intakeModel) displacedInIntake(r *storedCommand) bool {
+	original := m.originalInIntake(r)
+	return original != nil && !original.asReceived().duplicates(r.unedited().asReceived())
+}
+
+// originalInTarget returns the message by which the target judges next, or nil. A dead message reserves nothing, unless
+// its hook has committed, or next would replace another step.
+func (m *intakeModel) originalInTarget(next *storedCommand) *storedCommand {
+	sameID := m.row(throttledConsumer, next.storedID)
+	if sameID != nil && sameID.dead() && next.isOtherStep(sameID) {
+		return sameID
+	}
+	if holder := m.holder(next.ownNames()[1:]); holder != nil {
+		return holder
+	}
+
+	if sameID == nil || !sameID.dead() || m.isCompensated(sameID) {
+		return sameID
+	}
+	return nil
+}
+
+// deadCopy returns the target's dead message that c resends, or nil. Its intake finds it even if describe has begun
+// to prefix IDs.
+func (m *intakeModel) deadCopy(c command) *storedCommand {
+	return m.first(func(old *storedCommand) bool {
+		isResend := old.unedited().asReceived().duplicates(c.asReceived()) || old.asReceived().duplicates(c.asReceived())
+		return old.deadInTarget() && old.source == c.source && old.id == c.id && isResend
+	})
+}
+
+// isOtherStep reports whether r would be a duplicate of original, which another intake has stored with another payload
+// or other metadata. Intakes can store one order for different steps, so their common ID or key proves nothing.
+func (r *storedCommand) isOtherStep(original *storedCommand) bool {
+	if original.source == r.source || original.source == viaAccept || !original.asStored().duplicates(r.asStored()) {
+		return false
+	}
+
+	sameMetadata := original.key == r.key && original.tenant == r.tenant && original.trace == r.trace
+	return original.unedited().payloadBytes() != r.payloadBytes() || !sameMetadata
+}
+
+// storeConflict makes r a "reused-" dead letter, unless the intake accepts reused IDs.
+func (m *intakeModel) storeConflict(r *storedCommand, step command) {
+	if !m.cfg.AcceptsReuse {
+		m.storeReused(r, step)
+	}
+}
+
+// storeReused adds a "reused-" row for r. It replaces its consumer's row with the same ID, content, tenant and key.
+func (m *intakeModel) storeReused(r *storedCommand, step command) {
+	row := reusedCommand{consumer: r.consumer, sent: r.asStored(), step: step, payload: r.payloadBytes()}
+	m.reused = slices.DeleteFunc(m.reused, func(old reusedCommand) bool {
+		return old.consumer == row.consumer && old.sent == row.sent && old.step == row.step
+	})
+	m.reused = append(m.reused, row)
 }

@@ -29,6 +29,8 @@ func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 	decline := run(runPermanent)
 	binary := first
 	binary.command.trace = binaryText
+	otherStep := send(payout, "1", "k", "{}")
+	otherStep.command.trace = "payout"
 
 	type steps = []intakeStep
 
@@ -63,12 +65,14 @@ func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 		"reused ID of an accepted one": {plain, steps{accept, decline, reusedID}},
 		"reused ID with a taken key":   {plain, steps{first, send(capture, "2", "other", "{}"), reusedID}},
 		"freed by a discard":           {plain, steps{first, decline, do("discard"), first}},
-		"colliding ID":                 {plain, steps{first, send(payout, "1", "", "other"), do("prefix"), do("replay")}},
-		"colliding key":                {plain, steps{first, send(payout, "2", "k", "{}"), do("prefix"), do("replay")}},
+		"colliding ID":                 {plain, steps{first, send(payout, "1", "", "other"), do("prefix"), send(payout, "1", "", "other")}},
+		"colliding key":                {plain, steps{first, send(payout, "2", "k", "{}"), do("prefix"), send(payout, "2", "k", "{}")}},
 		"colliding dead ID":            {plain, steps{first, decline, send(payout, "1", "k", "other")}},
 		"colliding canceled tombstone": {plain, steps{send(capture, "1", "k", "nil"), do("cancel"), send(payout, "1", "k", "other")}},
 		"replay after a prefixed copy": {plain, steps{send(payout, "1", "k", "{}"), decline, do("prefix"), do("redeliver"), succeed, do("replay")}},
 		"colliding accepted ID":        {plain, steps{accept, succeed, sameID}},
+		"other step with a dead ID":    {plain, steps{first, decline, otherStep}},
+		"other step":                   {plain, steps{first, otherStep, otherStep, succeed, otherStep}},
 		"identical content":            {plain, steps{first, do("fan out")}},
 		"identical dead content":       {tenants, steps{first, decline, do("fan out")}},
 		"private key":                  {tenants, steps{first, send(payout, "2", "k", "other")}},

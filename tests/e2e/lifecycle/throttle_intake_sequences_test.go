@@ -54,12 +54,8 @@ func TestThrottleIntakeMatchesModel(t *testing.T) {
 
 			check(t, intakeModes[seed%len(intakeModes)], configs.Example(seed), sequences.Example(seed))
 
-			// A message with the ID of a dead one replaces it only if no hook has committed.
-			withDeadID := "replace a dead message"
-			if engine == "postgres" {
-				withDeadID = "ID of a compensated message"
-			}
-			counts.require(t, "duplicate of accepted", withDeadID, "collision", "second death", "retry intake", "dead after crashes")
+			counts["conflict"] = counts["conflict in the intake"] + counts["conflict in the target"]
+			counts.require(t, "duplicate in the intake", "conflict", "second death", "retry intake", "dead after crashes")
 		})
 	}
 }

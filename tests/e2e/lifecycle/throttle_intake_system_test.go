@@ -40,7 +40,7 @@ type intakeSystem struct {
 
 // runIntakes runs a sequence on an empty database. It returns the first violation, with the history.
 func runIntakes(ctx context.Context, db *database, cfg intakeConfig, counts coverage, steps ...intakeStep) error {
-	model := intakeModel{cfg: cfg, counts: counts, hookIDs: map[commandName]string{}, arrivals: map[commandName]*idArrivals{}}
+	model := intakeModel{cfg: cfg, counts: counts, hookIDs: map[commandName]string{}}
 	s := &intakeSystem{intakeModel: model, ctx: ctx, db: db, log: testlog.New(), brokers: map[string]*broker{}}
 	err := errors.Join(db.clear(), s.launchIntakes())
 	for _, step := range slices.Concat(steps, []intakeStep{{name: "run", result: runSucceeds}}) {
@@ -201,14 +201,6 @@ func (s *intakeSystem) write(ctx context.Context, text string) error {
 	return writeEffect(ctx, n)
 }
 
-// sqlTime returns the value of a time column, at an offset from now.
-func (s *intakeSystem) sqlTime(offset time.Duration) any {
-	if s.db.DriverName() == "postgres" {
-		return time.Now().Add(offset)
-	}
-	return time.Now().Add(offset).UnixMicro()
-}
-
 // awaitIdle waits until the consumers have no due or running message.
 func (s *intakeSystem) awaitIdle(consumers ...string) error {
 	query := s.db.Rebind("SELECT consumer FROM inbox_stored WHERE state = 'leased' OR state = 'accepted' AND due_at < ?")
@@ -217,7 +209,7 @@ func (s *intakeSystem) awaitIdle(consumers ...string) error {
 	var queryErr error // ends the wait
 	err := testutil.Poll(fmt.Sprintf("%q to become idle", consumers), func() error {
 		var busy []string
-		queryErr = s.db.Select(&busy, query, s.sqlTime(time.Minute))
+		queryErr = s.db.Select(&busy, query, s.db.sqlTime(time.Minute))
 		if queryErr == nil && slices.ContainsFunc(busy, isAwaited) {
 			return fmt.Errorf("stuck: %q have due messages", busy)
 		}

@@ -3,6 +3,7 @@ package lifecycle_test
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -157,13 +158,24 @@ func (s *throttleSystem) requeueDead(step throttleStep) error {
 	return err
 }
 
-// acceptAgain sends a duplicate of a finished message.
+// acceptAgain sends a duplicate of a finished message. That is a conflict if the message is canceled.
 func (s *throttleSystem) acceptAgain(step throttleStep) error {
 	j := s.target(step, func(j *job) bool { return !j.unfinished() })
 	e := j.envelope()
 	e.OrderingKey = strings.Replace(e.OrderingKey, binaryText, "2", 1)
+
+	var canceled bool
+	s.locked(func() { canceled = j.state == inbox.StateCanceled })
+
 	_, err := s.replica(step).inbox.AcceptOwn(s.ctx, e)
-	return err
+	switch {
+	case !canceled:
+		return err
+	case !errors.Is(err, outboxstore.ErrConflict):
+		return errors.Join(fmt.Errorf("canceled: Accept reports no conflict for %s", j.id), err)
+	}
+
+	return nil
 }
 
 // withdraw runs a call that can cancel the messages, and records which of them it has canceled.

@@ -43,6 +43,38 @@ func (m *model) eraseProcessed(r *record) {
 	}
 }
 
+// hadKeyOf reports whether other has ever had the idempotency key with which r is sent.
+func (m *model) hadKeyOf(other, r *record) bool {
+	return slices.ContainsFunc(other.keys, func(key string) bool { return m.key(other, body("/"+key)) == m.key(r, r.body) })
+}
+
+// isJudgedAsCanceled reports whether Accept must find r canceled. A key is compared before an ID, so r is a duplicate if
+// a message that is not canceled has taken its key.
+func (m *model) isJudgedAsCanceled(r *record) bool {
+	return r.canceled && !slices.ContainsFunc(m.records, func(other *record) bool { return !other.canceled && m.hadKeyOf(other, r) })
+}
+
+// checkConflict requires a reason for an ErrConflict from the Accept of r. A producer never changes a message, so its ID
+// or key must have been canceled, or an operator must have changed its key. A cancellation can overlap with the call.
+func (m *model) checkConflict(r *record, results []inboxstore.Result, sequential bool) error {
+	if len(results) != 1 || !results[0].Conflict || results[0].Outcome == inboxstore.Accepted {
+		return fmt.Errorf("conflict: the Accept of %s has the results %+v", r.id, results)
+	}
+	if !sequential {
+		return nil
+	}
+
+	withdrawn := slices.ContainsFunc(m.records, func(other *record) bool {
+		return (other.canceled || other.retained) && (other == r || m.hadKeyOf(other, r))
+	})
+	hadOtherKey := slices.ContainsFunc(r.keys, func(key string) bool { return bothSetAndDiffer(key, r.body.key()) })
+	if !withdrawn && !hadOtherKey {
+		return fmt.Errorf("conflict: Accept rejects %s, which is neither canceled nor changed", r.id)
+	}
+
+	return nil
+}
+
 // drawHealthy is like healthyRecord, with an ordering key that a broker's delivery has too.
 func (m *machine) drawHealthy(t *rapid.T) *record {
 	e := m.drawEvent(t)
