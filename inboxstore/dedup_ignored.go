@@ -35,7 +35,8 @@ func historyOf(key inbox.Key, entries []historyEntry) (history delivery.History)
 		case entry.state == failureCounted:
 			count = &entry
 		case matchesWithoutKey(entry.key, key):
-			history.MustRun = history.MustRun || entry.mustRun
+			// An earlier release that still runs after the migration does not set must_run in its dead rows.
+			history.MustRun = history.MustRun || entry.mustRun || entry.state == storedDead
 		case entry.state != storedDead: // a dead message has no count
 			countIsOthers = true
 		}

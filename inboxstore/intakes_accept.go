@@ -155,7 +155,7 @@ func (q intakeQueue) appendOne(ctx context.Context, e outboxstore.Envelope, skip
 	// The append has kept a dead predecessor if it has another ID or content in the target. Its replay would run the
 	// message again.
 	if isResend && predecessor.state == storedDead {
-		return result, q.discardDead(ctx, predecessor.seq)
+		return result, q.replaceDead(ctx, predecessor.seq, result.Seq)
 	}
 	return result, nil
 }
@@ -175,13 +175,18 @@ func (q intakeQueue) readIfCompensated(ctx context.Context, predecessor *record)
 	return dead, err
 }
 
-// discardDead deletes the row with the given number if it is dead.
-func (q intakeQueue) discardDead(ctx context.Context, seq int64) error {
-	discard := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(seq))
+// replaceDead deletes the row deadSeq if it is dead. The row resentSeq then has the only copy of the message, and so
+// must not be dropped as ignored.
+func (q intakeQueue) replaceDead(ctx context.Context, deadSeq, resentSeq int64) error {
+	replace := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
+		if _, err := queryConsumers(ctx, q.db, "discard_dead", seqList(deadSeq)); err != nil {
+			return err
+		}
+
+		_, err := q.db.Exec(ctx, "inherit_must_run", resentSeq)
 		return err
 	})
-	return wrap("accept", discard(ctx))
+	return wrap("accept", replace(ctx))
 }
 
 // buildOrigin returns the delivery header of the message. The header records whether the dead hook has already

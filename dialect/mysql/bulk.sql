@@ -72,7 +72,7 @@ UPDATE (SELECT g.seq, g.broker, ROW_NUMBER() OVER (ORDER BY g.seq) - 1 AS place
         FROM JSON_TABLE(@inbox_new, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', broker TINYINT PATH '$.broker')) AS g) AS g
 {row inbox_stored}
 SET o.seq = {first} + g.place, o.consumer = IF(g.broker, {retry_queue o.consumer}, o.consumer), o.lane = o.ordering_key, o.state = 'accepted',
-    o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL;
+    o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL, o.must_run = TRUE;
 SELECT seq, consumer FROM inbox_stored FORCE INDEX (PRIMARY) WHERE {numbered};
 
 -- 1 if a row s in the queue {1} has the message ID of the row o, and otherwise NULL.

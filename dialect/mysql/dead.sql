@@ -232,7 +232,7 @@ UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs
         STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
         WHERE o.state = 'dead' AND NOT {superseded}) AS g
 {row inbox_stored}
-SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL;
+SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL, o.must_run = TRUE;
 SELECT consumer FROM inbox_stored WHERE {numbered};
 
 -- Deletes dead messages and returns the consumer of each.

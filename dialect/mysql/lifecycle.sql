@@ -90,7 +90,7 @@ UPDATE inbox_stored SET must_run = TRUE WHERE seq = @inbox_held;
 SELECT COUNT(*) INTO @inbox_found FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 {number};
 UPDATE inbox_stored AS o
-SET o.seq = {first}, o.consumer = $1, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL
+SET o.seq = {first}, o.consumer = $1, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL, o.must_run = TRUE
 WHERE o.seq = $3 AND @inbox_found = 0;
 
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.

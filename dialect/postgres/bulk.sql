@@ -88,7 +88,7 @@ WITH numbered AS MATERIALIZED (
           ORDER BY g.place) AS d
 )
 UPDATE inbox_stored AS o
-SET seq = n.number, consumer = n.queue, state = 'accepted', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL
+SET seq = n.number, consumer = n.queue, state = 'accepted', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL, must_run = true
 FROM numbered AS n
 WHERE o.ctid = n.location AND o.tableoid = n.part
 RETURNING o.seq, o.consumer;

@@ -226,7 +226,7 @@ WITH numbered AS MATERIALIZED (
     FROM (SELECT o.tableoid AS part, o.ctid AS place FROM {replayed} ORDER BY o.seq) AS d
 )
 UPDATE inbox_stored AS o
-SET seq = n.number, state = 'accepted', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL
+SET seq = n.number, state = 'accepted', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL, must_run = true
 FROM numbered AS n
 WHERE o.ctid = n.place AND o.tableoid = n.part
 RETURNING o.consumer;

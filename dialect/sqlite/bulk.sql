@@ -48,7 +48,7 @@ WHERE {seq o} = g.value ->> 'seq';
 
 -- name: requeue_records
 UPDATE inbox_stored AS o
-SET seq = d.number, consumer = d.queue, state = 'accepted', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL
+SET seq = d.number, consumer = d.queue, state = 'accepted', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL, must_run = 1
 FROM (SELECT s.seq AS old, iif(g.value ->> 'broker', {retry_queue s.consumer}, s.consumer) AS queue,
              (SELECT max(seq) FROM inbox_stored) + row_number() OVER (ORDER BY +s.seq) AS number
       FROM {records} WHERE iif(g.value ->> 'broker', {copy} IS NULL, {of_inbox_row state} = 'a')) AS d

@@ -196,7 +196,7 @@ WHERE rowid IN (
 -- name: replay
 UPDATE inbox_stored AS o
 SET seq = d.number, state = 'accepted', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), attempt = 0, rejections = 0,
-    finished_at = NULL
+    finished_at = NULL, must_run = 1
 FROM (SELECT s.seq AS old, (SELECT max(seq) FROM inbox_stored) + row_number() OVER (ORDER BY s.seq) AS number
       FROM inbox_stored AS s
       CROSS JOIN inbox_messages AS m ON m.consumer = s.consumer AND {selective m.message_id = s.message_id} AND m.state = 'a'
