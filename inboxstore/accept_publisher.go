@@ -43,6 +43,9 @@ type PublisherConfig struct {
 // has then stored its other messages. Like [outboxstore.Store.Publisher], it also returns that error
 // for an ID that one handler run or Do callback repeats with other details.
 //
+// For a forwarder, the duplicate of a canceled message is not an error either, and a conflict also
+// matches [outboxstore.ErrRejected].
+//
 // The publisher treats a message that lacks its handler's context as [outboxstore.Store.Publisher] does.
 //
 // The publisher is safe for concurrent use if the messages belong to different units of work. Its
@@ -187,7 +190,36 @@ func (p publisher) acceptOwn(ctx context.Context, envelopes []Envelope) ([]Resul
 		return nil, err
 	}
 
-	return p.acceptSeparately(uow.Detach(ctx), envelopes)
+	results, err := p.acceptSeparately(uow.Detach(ctx), envelopes)
+
+	forwarded := delivery.RowOptionsOf(envelopes[0].Message).Forwarded
+	if forwarded && errors.Is(err, outboxstore.ErrConflict) {
+		return results, conflictForForwarder(results, err)
+	}
+
+	return results, err
+}
+
+// conflictForForwarder returns the error that a forwarder receives for conflict, an [outboxstore.ErrConflict] of Accept.
+//
+// Like a broker, a forwarder repeats messages, so the duplicate of a canceled message is no error. Any other conflict is
+// a rejection. Otherwise the forwarder could take it for an outage, and retry it indefinitely.
+func conflictForForwarder(results []Result, conflict error) error {
+	repeatsCanceled := false // a wrapper of the store may have dropped the results
+	for _, r := range results {
+		if !r.Conflict {
+			continue
+		}
+		if backend.Of(r).Verdict != knownid.Duplicate {
+			return outboxstore.Rejected(conflict)
+		}
+		repeatsCanceled = true
+	}
+
+	if repeatsCanceled {
+		return nil
+	}
+	return outboxstore.Rejected(conflict)
 }
 
 // acceptForDryRun stores the envelopes in a new transaction, whichever transaction ctx carries.

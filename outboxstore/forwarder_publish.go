@@ -35,7 +35,10 @@ func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
 	m.SetContext(ctx)
 
 	const keyInherited = false // the idempotency key does not come from an inbox row
-	delivery.SetRowOptions(m, e.deliveryOptions(keyInherited))
+	options := e.deliveryOptions(keyInherited)
+	options.Forwarded = true
+	delivery.SetRowOptions(m, options)
+
 	return m
 }
 

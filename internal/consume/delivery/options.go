@@ -23,6 +23,8 @@ type Options struct {
 	// Publishers ignore such a key. It is unique only within one consumer, so elsewhere it could
 	// make an unrelated message look like a duplicate.
 	KeyInherited bool
+	// Forwarded is set if the outbox's forwarder publishes the message, instead of the application.
+	Forwarded bool
 }
 
 // SetOptions attaches the application's options to msg. They survive msg.SetContext, and copies of

@@ -42,6 +42,7 @@ type inboxStore interface {
 	router.Inbox
 	ListDead(ctx context.Context, filter inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
 	Stored(ctx context.Context, consumer string) (inboxstore.Stored, error)
+	Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error)
 }
 
 type outboxStore interface {
