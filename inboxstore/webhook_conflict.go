@@ -33,6 +33,9 @@ func newConflictLetter(consumer string, e outboxstore.Envelope, cause error) con
 	key := comparedKey(consumer, e)
 	msg := copyMessage(e.Message)
 
+	// The generated ID is a hash, so an operator learns the original ID only from the error.
+	cause = fmt.Errorf("message %q: %w", msg.UUID, cause)
+
 	return conflictLetter{
 		dead: inbox.Dead{
 			Consumer:       consumer,

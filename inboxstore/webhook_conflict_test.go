@@ -35,4 +35,5 @@ func TestB3_WebhookAsksForAResendIfItCannotStoreAConflict(t *testing.T) {
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
+	require.Contains(t, dead[0].LastError, `message "a"`, "only the error can name the original ID")
 }
