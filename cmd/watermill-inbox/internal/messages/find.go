@@ -178,6 +178,7 @@ func showFindings(app *cli.App, found []inbox.Finding, byKey bool) error {
 	if !byKey {
 		app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY (add --tenant if the key has a tenant)")
 	}
+	app.Notef("- A cqrs processor ignored it, because the handler does not know its name. That leaves no record, so you can send it again.")
 	app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
 	app.Notef(`To search payloads, such as for an order number, run: watermill-inbox inbox list --state any --payload-contains TEXT (or "outbox list")`)
 
