@@ -179,6 +179,12 @@ func logFailures(
 			return
 		}
 
+		// No handler has run for a conflict, and Attempts logs its dead letter.
+		halt := delivery.FromContext(ctx).Halted()
+		if halt != nil && halt.Reason == delivery.IDReused && executorOf(msg) != nil {
+			return
+		}
+
 		write(ctx, cfg.Logger, err, watermill.LogFields{
 			"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
 			"consumer":     cfg.Consumer(msg),

@@ -37,3 +37,16 @@ func TestAttemptsStoresAConflictAsDead(t *testing.T) {
 	require.Len(t, dead, 1)
 	require.NotContains(t, dead[0].LastError, "AcceptWarnings", "these middlewares have no such setting")
 }
+
+func TestConflictIsNotLoggedAsAHandlersFailure(t *testing.T) {
+	b := newBench(t)
+	attempts := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})
+	handler := attempts(middleware.LogErrors(b.cfg)(b.withInbox(withoutOutput(writeEffect))))
+	require.NoError(t, call(t, handler, "m"))
+
+	_, err := handler(message.NewMessageWithContext(t.Context(), "m", []byte("other")))
+
+	require.NoError(t, err)
+	require.Equal(t, 1, b.log.Count("error", "message_dead_invalid"), b.log)
+	require.Zero(t, b.log.Count("error", "handler_failed"), b.log)
+}

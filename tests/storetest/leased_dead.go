@@ -65,11 +65,11 @@ func messageOfADeadProcessIsAccepted(t *testing.T, b *leasedBench) {
 }
 
 // If the message ID matches one message and the idempotency key matches another, the result names
-// the message with the same ID. This holds even if that message is still running and may fail. The
-// call waits neither for the lease nor for the transaction that has locked the idempotency key.
+// the message with the key, unless that is uncommitted. The call waits neither for the lease of the
+// message with the ID, nor for the transaction that has locked the idempotency key.
 func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	store := b.LeasedStore.(inboxstore.Acceptor)
-	accept := func(key string) {
+	accept := func(key, wantID string) {
 		t.Helper()
 		e := inboxEnvelope("held")
 		e.Consumer = plainKey("held").Consumer
@@ -78,7 +78,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 		results, err := store.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.AlreadyAccepted, results[0].Outcome)
-		require.Equal(t, "held", results[0].Envelope.Message.UUID)
+		require.Equal(t, wantID, results[0].Envelope.Message.UUID)
 	}
 
 	b.requireLease(t, plainKey("held"), minute)
@@ -87,7 +87,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	open := inbox.Key{Consumer: consumer, MessageID: "open", IdempotencyKey: "k2"}
 	require.NoError(t, b.complete(handled, b.requireLease(t, handled, minute)))
 
-	accept("k1")
+	accept("k1", "handled")
 
 	if b.SingleWriter || b.SingleConnection {
 		return // the rest needs two concurrent transactions
@@ -97,7 +97,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 		outcome, err := b.TryBegin(ctx, open)
 		require.Equal(t, inbox.Fresh, outcome)
 
-		accept("k2")
+		accept("k2", "held")
 
 		both := plainKey("held")
 		both.IdempotencyKey = "k2"
