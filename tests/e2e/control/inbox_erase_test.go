@@ -215,7 +215,8 @@ func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
 			_, _, err := inboxtest.Protocol(f.store).TakeLease(ctx, f.key("leased"), time.Hour)
 			return err
 		}))
-		f.erase(inbox.Erasure{MessageID: "leased", Tenant: f.tenant}, inbox.EraseResult{})
+		f.erase(inbox.Erasure{MessageID: "leased", Tenant: f.tenant}, inbox.EraseResult{Messages: 1, Canceled: 1})
+		f.finding("leased", inbox.StateDead) // the other tenant's message stays
 
 		f.fail("at the broker")
 		f.erase(inbox.Erasure{MessageID: "at the broker"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: f.errorCount(1, "message_id = 'at the broker'")})
