@@ -108,6 +108,8 @@ func (s *sqlDedup) findDeadLetter(ctx context.Context, key inbox.Key, hook hookR
 		}
 		letters = append(letters, found...)
 	}
+
+	letters = withoutUnrelated(letters, key)
 	if len(letters) == 0 {
 		return nil, nil
 	}
@@ -121,6 +123,15 @@ func (s *sqlDedup) findDeadLetter(ctx context.Context, key inbox.Key, hook hookR
 	}
 
 	return preferDuplicate(letters, key), nil
+}
+
+// withoutUnrelated removes the letters that have neither the ID nor the idempotency key of key. A hook's record outlasts
+// its dead letter, so a different message can be dead under the ID that the record names.
+func withoutUnrelated(letters []*ident.Compensated, key inbox.Key) []*ident.Compensated {
+	return slices.DeleteFunc(letters, func(dead *ident.Compensated) bool {
+		// An edit can have changed the key for which the hook has committed.
+		return !dead.Edited && knownid.Judge(knownid.Earlier{Key: dead.Key}, key) == knownid.Unrelated
+	})
 }
 
 // preferDuplicate returns the first of letters that key does not conflict with, or else the first. Several different
@@ -158,6 +169,7 @@ func (s *sqlDedup) readDeadLetters(ctx context.Context, consumer, id string) (le
 		}
 
 		msg, origin := rowformat.Parse(consumer, rowID, dead.Payload, metadata)
+		dead.Edited = origin.Edited
 		dead.Key.IdempotencyKey = deref(idempotencyKey)
 		dead.Key.Digest = digest.Int64
 		if !digest.Valid && !origin.Edited { // an earlier release has stored the row

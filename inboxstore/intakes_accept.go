@@ -140,6 +140,17 @@ func (q intakeQueue) appendOne(ctx context.Context, e outboxstore.Envelope, skip
 	}
 
 	m := &intakeMessage{envelope: e, origin: origin}
+
+	meetsOtherStep, err := q.isDeadOtherStep(ctx, e, predecessor)
+	if err != nil {
+		return outboxstore.Result{}, wrap("accept", err)
+	}
+	if meetsOtherStep {
+		skip.First = delivery.First{MessageID: e.Message.UUID, Conflict: true}
+		duplicate.Seq = predecessor.seq
+		return duplicate, q.storeOtherStep(ctx, m)
+	}
+
 	result, err := q.insert(ctx, m)
 	if err != nil {
 		return outboxstore.Result{}, err
@@ -273,11 +284,7 @@ func (q intakeQueue) isResend(ctx context.Context, e outboxstore.Envelope, prede
 		return false, nil
 	}
 
-	var dead *record
-	err := q.db.WithoutScansThenRestore(func(ctx context.Context) (err error) {
-		dead, err = readRecord(ctx, q.db, predecessor.seq)
-		return err
-	})(ctx)
+	dead, err := q.readWhole(ctx, predecessor)
 	if err != nil {
 		return false, err
 	}
@@ -288,6 +295,15 @@ func (q intakeQueue) isResend(ctx context.Context, e outboxstore.Envelope, prede
 	received := envelopeKey(q.opts.Target, e)
 	received.Digest = q.opts.Intake.Digest
 	return knownid.Judge(knownid.Earlier{Key: dead.asCopy().KeyWithDigest()}, received) == knownid.Duplicate, nil
+}
+
+// readWhole returns all columns of the row of predecessor, or nil if that row is gone.
+func (q intakeQueue) readWhole(ctx context.Context, predecessor *record) (whole *record, err error) {
+	err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
+		whole, err = readRecord(ctx, q.db, predecessor.seq)
+		return err
+	})(ctx)
+	return whole, err
 }
 
 // isDuplicateInIntake reports whether this intake has received the new message as a duplicate of original, which the
@@ -425,6 +441,42 @@ func (q intakeQueue) isOtherStep(msg, original *message.Message, from *rowformat
 	// A digest includes the ID, which differs if only the keys are equal.
 	content := inbox.Key{MessageID: earlier.MessageID, Digest: knownid.Digest(earlier.MessageID, msg.Payload, msg.Metadata)}
 	return conflicts(earlier, content) || !hasMetadata(original, transport.StableMetadata(msg.Metadata))
+}
+
+// isDeadOtherStep reports whether predecessor, which may be nil, is the dead letter of another step that the append would
+// take for a duplicate of e. The append would then replace it, or skip e if its dead hook has committed.
+func (q intakeQueue) isDeadOtherStep(ctx context.Context, e outboxstore.Envelope, predecessor *record) (bool, error) {
+	if predecessor == nil || predecessor.state != storedDead {
+		return false, nil
+	}
+
+	from := predecessor.origin.Intake
+	if from == nil || q.isSameIntake(from) {
+		return false, nil
+	}
+
+	dead, err := q.readWhole(ctx, predecessor)
+	if err != nil {
+		return false, err
+	}
+	if dead == nil { // an operator has discarded it since the lookup
+		return false, nil
+	}
+
+	earlier := dead.asCopy().KeyWithDigest()
+	isDuplicate := !conflicts(earlier, comparedKey(q.opts.Target, e))
+	return isDuplicate && q.isOtherStep(e.Message, predecessor.message, from, earlier), nil
+}
+
+// storeOtherStep stores m as a "reused-" dead letter, beside the dead letter of another step.
+func (q intakeQueue) storeOtherStep(ctx context.Context, m *intakeMessage) error {
+	letter := newConflictLetter(q.opts.Target, m.envelope, errIntakeIDReused)
+	letter = q.asOtherStep(letter, comparedKey(q.opts.Target, m.envelope), m.envelope.Message)
+
+	if err := q.storeConflict(ctx, m, letter); err != nil {
+		return wrap("store the conflicting message", err)
+	}
+	return q.deleteNewIntakeRow(ctx)
 }
 
 // asOtherStep adapts the dead letter of msg, for which [intakeQueue.isOtherStep] is true. key is the key of msg.

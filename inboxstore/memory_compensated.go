@@ -39,9 +39,12 @@ func (d *memoryDedup) compensated(key inbox.Key, claim *rowClaim) *ident.Compens
 
 			found := &ident.Compensated{Seq: dead.seq, Key: dead.key, Payload: slices.Clone(dead.message.Payload)}
 			found.Key.MessageID = id
+			found.Edited = dead.origin.Edited
 			letters = append(letters, found)
 		}
 	}
+
+	letters = withoutUnrelated(letters, key)
 	if len(letters) == 0 {
 		return nil
 	}

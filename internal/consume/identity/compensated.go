@@ -20,6 +20,7 @@ type Compensated struct {
 	Seq     int64     // the number of its row
 	Key     inbox.Key // has the ID of the message, which can differ from that of its row
 	Payload []byte
+	Edited  bool // an operator has changed the message, and so possibly its idempotency key
 }
 
 // ErrCompensated is returned by the store instead of replacing the dead letter of a compensated message with a later
