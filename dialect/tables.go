@@ -49,7 +49,7 @@ package dialect
 //		ignored.sql: delete_ignored_inbox_rows (sqlite3), drop_ignored (postgres, mysql)
 //		inbox.sql: begin (postgres), exists, faults (postgres, mysql), find_first, find_first_keyless (mysql), has_own_rows (postgres), has_tenant_keys, redirecting_trigger (postgres)
 //		inbox_cancel.sql: record
-//		inbox_erase.sql: erase_digests, insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
+//		inbox_erase.sql: erase_digests, inbox_consumers, insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
 //		inbox_forget.sql: delete_inbox, page, writers (postgres)
 //		indexes.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql)
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
@@ -93,7 +93,7 @@ package dialect
 //		overruns.sql: message_id
 //		poll.sql: poll
 //		purge.sql: copies, delete_expired, delete_inbox, delete_related, delete_related_failures (sqlite3), delete_retries, delete_stripped, lock_stored, lock_stored_of, oldest_inbox, oldest_stored, oldest_stored_of, strip
-//		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, merge_keys, postpone (mysql), postpone_again, postponed, retried, retry_now, summarize_stored, topic_head, unpostpone
+//		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, merge_keys, postpone, postpone_again, postponed, retried, retry_now, summarize_stored, topic_head, unpostpone
 //		schema.sql: inspect
 //		search.sql: inbox_contents, inbox_newest
 //		state.sql: inbox_blocked, inbox_canceled, inbox_displaced, inbox_originals, inbox_page, inbox_rows, inbox_unfinished

@@ -41,7 +41,7 @@ func TestAttemptsStoresAConflictAsDead(t *testing.T) {
 func TestConflictIsNotLoggedAsAHandlersFailure(t *testing.T) {
 	b := newBench(t)
 	attempts := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})
-	handler := attempts(middleware.LogErrors(b.cfg)(b.withInbox(withoutOutput(writeEffect))))
+	handler := attempts(middleware.Retry(middleware.RetryConfig{}, b.cfg)(b.withInbox(withoutOutput(writeEffect))))
 	require.NoError(t, call(t, handler, "m"))
 
 	_, err := handler(message.NewMessageWithContext(t.Context(), "m", []byte("other")))
