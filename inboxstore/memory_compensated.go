@@ -12,7 +12,7 @@ import (
 // This file skips the duplicates of a Memory's compensated messages: those whose dead hook has committed, and whose
 // dead letter still exists. "The lock" is the mutex that all components of a Memory share.
 
-// findCompensated implements [ident.CompensatedFinder].
+// findCompensated implements [memoryProtocol.FindCompensated].
 func (d *memoryDedup) findCompensated(ctx context.Context, key inbox.Key) (*ident.Compensated, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -555,11 +555,13 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		row := rs.dedup.rowOf(d.confirmedKey())
 		current := rs.records.dead[id]
 		changedSinceRead := current == nil || current.seq != d.seq
-		if row.isProcessedOrAccepted() || changedSinceRead {
+		isDuplicate := row.isProcessedOrAccepted() && !d.awaitsFinalKey
+		if isDuplicate || changedSinceRead {
 			return false, nil
 		}
 
 		delete(rs.records.dead, id)
+		d.awaitsFinalKey = false // applies only to this replay
 		retry := rs.enqueue(&d.record)
 		retry.attempts = 0
 		delete(rs.records.failures, id)
@@ -626,6 +628,10 @@ func (rs *memoryRetries) moveIfIDTaken(d *memoryDead) {
 	var noTransaction uow.Conn
 	var taken bool
 	if original := rs.dedup.findOriginal(noTransaction, dead.confirmedKey()); original != nil {
+		if dead.differsOnlyByEstimate(original.key) {
+			d.awaitsFinalKey = rs.records.retrying[id] == nil // the replay must not replace another retry
+			return
+		}
 		taken = !dead.duplicatesInboxRow(original.key)
 	} else if retry := rs.records.retrying[id]; retry != nil {
 		taken = !dead.duplicates(&retry.record)

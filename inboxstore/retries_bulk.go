@@ -156,7 +156,10 @@ func (s *transitions) moveThoseWithTakenIDs(ctx context.Context, records []*reco
 		}
 
 		remaining = append(remaining, current)
-		if current.key.MessageID == r.key.MessageID { // the neighbors of a moved row are those of its former ID
+
+		// The neighbors of a moved row are those of its former ID.
+		hasMoved := current.key.MessageID != r.key.MessageID
+		if !hasMoved && !current.awaitsFinalKey {
 			states[r.seq] = n.inboxState
 		}
 	}

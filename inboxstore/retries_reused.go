@@ -141,6 +141,10 @@ func (s *transitions) moveIfIDTaken(ctx context.Context, seq int64) (*record, er
 		return nil, err
 	}
 	if isProcessedOrAccepted(original.state) {
+		if r.differsOnlyByEstimate(original.key) {
+			r.awaitsFinalKey = true
+			return r, nil
+		}
 		if !r.duplicatesInboxRow(original.key) {
 			return moveToReusedID(ctx, s.db, seq)
 		}
