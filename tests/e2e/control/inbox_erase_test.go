@@ -216,7 +216,7 @@ func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
 			return err
 		}))
 		f.erase(inbox.Erasure{MessageID: "leased", Tenant: f.tenant}, inbox.EraseResult{Messages: 1, Canceled: 1})
-		f.finding("leased", inbox.StateDead) // the other tenant's message stays
+		require.Equal(t, inbox.StateDead, f.find("leased")[1].State, "the other tenant's message stays")
 
 		f.fail("at the broker")
 		f.erase(inbox.Erasure{MessageID: "at the broker"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: f.errorCount(1, "message_id = 'at the broker'")})
