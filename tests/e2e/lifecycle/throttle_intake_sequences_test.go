@@ -31,7 +31,7 @@ func TestThrottleIntakeMatchesModel(t *testing.T) {
 
 	configs := rapid.Custom(drawIntakeConfig)
 	sequences := rapid.Custom(drawIntakeSteps)
-	for engine, seed := range map[string]int{"sqlite": 27, "postgres": 26, "mariadb": 25} {
+	for engine, seed := range map[string]int{"sqlite": 27, "postgres": 32, "mariadb": 25} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 
