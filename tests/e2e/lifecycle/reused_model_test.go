@@ -113,6 +113,17 @@ func (m *reuseModel) failedBeside(s sentMessage) *knownMessage {
 	return m.first(func(k *knownMessage) bool { return k.failed() && k.hasID(s.id) && !k.duplicates(s) })
 }
 
+// predictsFailureOf reports whether the model knows the rows after a broker's message s has failed. It does not know
+// which of two different failed messages keeps their ID; see TestA27_PayloadsOfAFailedIDAreKept. It also does not
+// model that a row keeps a key or tenant that its failed duplicate lacks.
+func (m *reuseModel) predictsFailureOf(s sentMessage) bool {
+	hasMore := m.first(func(k *knownMessage) bool {
+		lacksPart := (s.key == "" && k.key != "") || (s.tenant == "" && k.tenant != "")
+		return k.failed() && k.hasID(s.id) && lacksPart
+	})
+	return hasMore == nil && m.failedBeside(s) == nil
+}
+
 // displaced reports whether a different message has taken the ID of the failed message k.
 func (m *reuseModel) displaced(k *knownMessage) bool {
 	holder := m.idHolder(k.id)

@@ -136,8 +136,7 @@ func (m *reuseMachine) deliver() {
 	s := m.drawMessage()
 	result := m.drawResult()
 
-	// The manual does not say which of two failed messages keeps their ID. TestA27_PayloadsOfAFailedIDAreKept covers that.
-	if m.model.failedBeside(s) != nil {
+	if !m.model.predictsFailureOf(s) {
 		result = runSucceeds
 		m.sys.setResult(result)
 	}
@@ -201,11 +200,11 @@ func (m *reuseMachine) replayAll() {
 	result := m.drawResult()
 	m.note("replay all", result)
 
-	want := inboxstore.Changed{Skipped: len(m.model.where((*knownMessage).dead))}
-	for _, k := range m.replayedInBulk() {
+	selected := m.replayedInBulk()
+	want := inboxstore.Changed{Skipped: len(m.model.where((*knownMessage).dead)) - len(selected)}
+	for _, k := range selected {
 		if m.model.replay(k, result) {
 			want.Changed++
-			want.Skipped--
 		}
 	}
 
