@@ -92,7 +92,7 @@ package dialect
 //		lifecycle.sql: count_by_topic, count_retrying, delete_record, find_copies, find_record, find_unprocessed, lock_record, move_record, read_record, relabel_record, replace_message, requeue_record, retry_leased, set_must_run, update_record
 //		overruns.sql: message_id
 //		poll.sql: poll
-//		purge.sql: copies, delete_expired, delete_inbox, delete_related, delete_related_failures (sqlite3), delete_retries, delete_stripped, lock_stored, lock_stored_of, oldest_inbox, oldest_stored, oldest_stored_of, strip
+//		purge.sql: copies, delete_expired, delete_inbox, delete_related, delete_related_failures (sqlite3), delete_retries, delete_stripped, lock_stored, lock_stored_of, oldest_inbox, oldest_stored, oldest_stored_of, remaining_dead, strip
 //		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, merge_keys, postpone, postpone_again, postponed, retried, retry_now, summarize_stored, topic_head, unpostpone
 //		schema.sql: inspect
 //		search.sql: inbox_contents, inbox_newest

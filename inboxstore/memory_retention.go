@@ -96,6 +96,9 @@ func (t *memoryRecords) deleteSuperseded(processed inbox.Key) {
 	if dead := t.dead[id]; dead != nil && supersedes(processed, dead.key) {
 		delete(t.dead, id)
 	}
+	if t.dead[id] != nil { // see [sqlRetention.moveRemainingDead]
+		t.moveDeadToReusedID(id)
+	}
 
 	if retry := t.retrying[id]; retry == nil || supersedes(processed, retry.key) {
 		delete(t.retrying, id)

@@ -280,6 +280,24 @@ func (s *sqlRetention) deleteRelated(ctx context.Context, deleted []inbox.Key) e
 			return err
 		}
 	}
+
+	return s.moveRemainingDead(ctx, list)
+}
+
+// moveRemainingDead gives the dead rows that deleteRelated has left their "reused-" IDs. Bulk replays have skipped
+// them because of the inbox row, and must continue to. The processed message may have been their corrected resend.
+func (s *sqlRetention) moveRemainingDead(ctx context.Context, list string) error {
+	seqs, err := sqlrun.All(ctx, s.sql, "remaining_dead", []any{list}, sqlrun.Column[int64])
+	if err != nil {
+		return err
+	}
+
+	for _, seq := range seqs {
+		if _, err := moveToReusedID(ctx, s.db, seq); err != nil {
+			return err
+		}
+	}
+
 	return nil
 }
 

@@ -79,6 +79,11 @@ DELETE o FROM {gone}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.id
 WHERE o.stripped OR (o.state = 'dead' AND {same_message o});
 
+-- name: remaining_dead
+SELECT o.seq FROM {gone}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.id
+WHERE o.state = 'dead' {lock o};
+
 -- name: delete_retries
 DELETE o FROM {gone}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue m.consumer} AND o.message_id = m.id

@@ -84,6 +84,13 @@ WITH failed AS (
       AND (SELECT count(*) FROM inbox_stored AS r WHERE r.consumer = {retry_queue o.consumer} AND r.message_id = o.message_id) = 0)
 DELETE FROM inbox_stored AS o {of_gone m.consumer} AND (o.stripped OR (o.state = 'dead' AND {same_message o})) IS TRUE;
 
+-- Locks the dead rows that delete_related has left, and returns their sequence numbers. It has the same argument.
+-- name: remaining_dead
+SELECT o.seq FROM json_to_recordset($1::text::json) AS m(consumer text, id text) CROSS JOIN LATERAL (
+    SELECT s.seq FROM inbox_stored AS s, {by_index}
+    WHERE s.consumer = m.consumer AND s.message_id BETWEEN m.id AND m.id AND (s.state = 'dead') IS TRUE
+    ORDER BY s.message_id LIMIT 1 FOR UPDATE OF s) AS o;
+
 -- Like delete_related, for the rows in retry queues.
 -- name: delete_retries
 DELETE FROM inbox_stored AS o {of_gone {retry_queue m.consumer}} AND {same_message o};

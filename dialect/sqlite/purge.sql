@@ -68,6 +68,9 @@ DELETE FROM inbox_failures
 WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = m.consumer AND f.message_id = m.id) FROM {gone}
                 WHERE (SELECT count(*) FROM inbox_stored AS r WHERE r.consumer = {retry_queue m.consumer} AND r.message_id = m.id) = 0);
 
+-- name: remaining_dead
+SELECT o.seq FROM inbox_stored AS o WHERE {of_gone s.consumer = m.consumer AND (s.state = 'dead') IS TRUE};
+
 -- name: delete_retries
 DELETE FROM inbox_stored AS o WHERE {of_gone s.consumer = {retry_queue m.consumer} AND {same_message s}};
 

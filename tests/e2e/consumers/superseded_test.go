@@ -22,6 +22,7 @@ import (
 type store interface {
 	router.Inbox
 	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
 	Stored(context.Context, string) (inboxstore.Stored, error)
 	ForgetProcessed(context.Context, string, func(int64)) (int64, error)
 }
@@ -106,6 +107,10 @@ func TestInboxRowTakesOnlyItsOwnMessageWithIt(t *testing.T) {
 					dead, err := s.ListDead(t.Context(), inboxstore.DeadFilter{})
 					require.NoError(t, err)
 					require.Len(t, dead, int(c.remaining))
+
+					replayed, err := s.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+					require.NoError(t, err)
+					require.Zero(t, replayed.Changed, "the processed message may be a corrected resend of the dead one")
 				})
 			})
 
