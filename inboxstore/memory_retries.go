@@ -627,7 +627,8 @@ func (rs *memoryRetries) moveIfIDTaken(d *memoryDead) {
 
 	var noTransaction uow.Conn
 	var taken bool
-	if original := rs.dedup.findOriginal(noTransaction, dead.confirmedKey()); original != nil {
+	onlyID := inbox.Key{Consumer: dead.key.Consumer, MessageID: dead.key.MessageID}
+	if original := rs.dedup.findOriginal(noTransaction, onlyID); original != nil {
 		if dead.differsOnlyByEstimate(original.key) {
 			d.awaitsFinalKey = rs.records.retrying[id] == nil // the replay must not replace another retry
 			return

@@ -136,7 +136,8 @@ func (s *transitions) moveIfIDTaken(ctx context.Context, seq int64) (*record, er
 	lacksDigest := r.key.Digest == 0
 	r.key = r.asCopy().KeyWithDigest()
 
-	original, err := s.dedup.findRow(ctx, r.confirmedKey())
+	// Only the ID decides. An earlier row of the same replay can take the idempotency key, which must not change the result.
+	original, err := s.dedup.findRow(ctx, inbox.Key{Consumer: r.key.Consumer, MessageID: r.key.MessageID})
 	if err != nil {
 		return nil, err
 	}
