@@ -26,7 +26,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// bulkFixture stores messages for GiveUp and ReplayDead. It ignores the errors that reject a duplicate.
+// bulkFixture stores messages for GiveUp and ReplayDead. It ignores the errors that reject a duplicate or a conflict.
 type bulkFixture struct {
 	stores
 	t     *testing.T
@@ -49,7 +49,7 @@ func (f bulkFixture) postpone(key inbox.Key, orderingKey string, origin rowforma
 	_, _, err := storeapi.InboxOf(f.store).Postpone(f.t.Context(), delivery.Postponed{
 		Key: key, UUID: key.MessageID, Topic: "orders", Payload: []byte("{}"), Metadata: map[string]string{"k": "<é\"\\>"}, OrderingKey: orderingKey, Error: "failed",
 	}, func(int) time.Duration { return time.Hour }, delivery.Details{Origin: origin})
-	if !errors.Is(err, inbox.ErrInFlight) {
+	if !errors.Is(err, inbox.ErrInFlight) && !errors.Is(err, delivery.ErrIDTaken) {
 		require.NoError(f.t, err)
 	}
 }

@@ -110,9 +110,14 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 			result, err := conn.Query(ctx, queries[name], args...)
 			require.NoError(t, err, statement)
 
+			columns := resultColumns[name]
+			if file == "stored.sql" && strings.HasPrefix(name, "claim_") {
+				columns += 2 // digest and must_run
+			}
+
 			for result.Next() {
 				var value sql.NullString
-				dest := make([]any, resultColumns[name])
+				dest := make([]any, columns)
 				for i := range dest {
 					dest[i] = new(any)
 				}

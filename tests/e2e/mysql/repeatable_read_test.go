@@ -14,6 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -130,6 +133,18 @@ func enqueue(v variant, want outboxstore.Outcome) step {
 	}
 }
 
+// enqueueConflict commits the call, although its first message conflicts.
+func enqueueConflict(v variant) step {
+	return func(ctx context.Context, s service, id string) {
+		require.NoError(s, s.work.Do(ctx, func(ctx context.Context) error {
+			results, err := s.out.Append(ctx, v(id)...)
+			require.ErrorIs(s, err, outboxstore.ErrConflict)
+			require.True(s, results[0].Conflict)
+			return nil
+		}), "append %s", id)
+	}
+}
+
 func tryBegin(v variant, want inbox.Outcome) step {
 	return func(ctx context.Context, s service, id string) {
 		var keys []inbox.Key
@@ -172,11 +187,15 @@ func change(method string, want inbox.State) step {
 }
 
 func bury(ctx context.Context, s service, id string) {
-	require.NoError(s, inboxtest.Protocol(s.in).Bury(ctx, died(id, "")))
+	dead := died(id, "")
+	dead.Payload = order(id).Message.Payload // so that the accepted variants are its duplicates
+
+	details := delivery.Details{UUID: id, NoHook: true, Digest: knownid.Digest(id, dead.Payload, nil)}
+	require.NoError(s, storeapi.InboxOf(s.in).Bury(ctx, dead, details))
 }
 
 func postpone(ctx context.Context, s service, id string) {
-	_, _, err := inboxtest.Protocol(s.in).Postpone(ctx, failed("billing", id, "x"), hour)
+	_, _, err := inboxtest.Protocol(s.in).Postpone(ctx, failed("billing", id, id), hour)
 	require.NoError(s, err, "postpone %s", id)
 	requireAttempts(ctx, s, id)
 }
@@ -198,7 +217,7 @@ func failUnlessPageEndIsLocked(log *lockWaitLog) step {
 		const maxCalls = 30
 		for range maxCalls {
 			earlierWaits := len(log.all())
-			_, _, err := inboxtest.Protocol(s.in).Postpone(ctx, failed("billing", id, "x"), hour)
+			_, _, err := inboxtest.Protocol(s.in).Postpone(ctx, failed("billing", id, id), hour)
 			if err == nil {
 				requireAttempts(ctx, s, id)
 				bury(ctx, s, id)
@@ -318,9 +337,9 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 		{name: "append", do: enqueue(plain, outboxstore.Enqueued)},
 		{name: "append a batch", do: enqueue(batch(keyed), outboxstore.Enqueued)},
 		{name: "append a duplicate", early: staged, do: enqueue(keyed, outboxstore.AlreadyEnqueued)},
-		{name: "append a duplicate with a new key", early: staged, do: enqueue(rekeyed, outboxstore.AlreadyEnqueued)},
+		{name: "append a known ID with a new key", early: staged, do: enqueueConflict(rekeyed)},
 		{name: "append a duplicate key", early: staged, do: enqueue(resent, outboxstore.AlreadyEnqueued), mariaDBOnly: true},
-		{name: "append a batch with a duplicate", early: staged, do: enqueue(batch(rekeyed), outboxstore.AlreadyEnqueued)},
+		{name: "append a batch with a known ID", early: staged, do: enqueueConflict(batch(rekeyed))},
 		{name: "append a batch with a duplicate key", early: staged, do: enqueue(batch(resent), outboxstore.AlreadyEnqueued)},
 
 		{name: "begin", do: steps(begun, tryBegin(keyed, inbox.Duplicate))},
@@ -581,7 +600,7 @@ func TestB1_AcceptReplacesARowThatDiesWhileItWaits(t *testing.T) {
 	newService(t, db).commitWhenBlocked(accept(plain, inboxstore.Accepted), "m", "INSERT INTO %inbox_messages%",
 		`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'm')`,
 		`DELETE FROM inbox_messages WHERE consumer = 'billing' AND message_id = 'm'`,
-		`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, last_error, finished_at) VALUES (1, 'billing', '', 'm', '', '{}', 'dead', 'x', 1)`)
+		`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, last_error, finished_at) VALUES (1, 'billing', '', 'm', 'm', '{}', 'dead', 'x', 1)`)
 	require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_stored`))
 }
 

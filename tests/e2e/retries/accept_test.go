@@ -19,7 +19,8 @@ func TestB1_B11_FailedAcceptedMessageKeepsItsIdentity(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.start()
 		a.failAccepted(keyed("a"))
-		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(withPayload("a", "repeat")))
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
+		a.requireConflict(withPayload("a", "other"))
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(keyed("b")))
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())
@@ -52,7 +53,8 @@ func TestB1_B11_WebhookRefusesAChangedBodyDuringBackoff(t *testing.T) {
 func TestB1_B11_AcceptRecognizesAWaitingBrokerMessage(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("a"), pause)
-		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(withPayload("a", "repeat")))
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
+		a.requireConflict(withPayload("a", "other"))
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored())
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
@@ -212,6 +213,12 @@ func (a *app) accept(m *message.Message) inboxstore.Outcome {
 	return results[0].Outcome
 }
 
+// requireConflict requires that Accept rejects m as a different message with a known ID.
+func (a *app) requireConflict(m *message.Message) {
+	_, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{Consumer: a.consumer, Envelope: outboxstore.Envelope{Message: m}})
+	require.ErrorIs(a.t, err, outboxstore.ErrConflict)
+}
+
 // fail delivers messages during an outage.
 func (a *app) fail(b *broker, messages ...*message.Message) {
 	a.t.Helper()
@@ -245,8 +252,9 @@ func (a *app) failAccepted(m *message.Message) {
 
 // postpone stores a failed message of a broker without running a router.
 func (a *app) postpone(topic string, m *message.Message, wait time.Duration) {
+	key := inbox.Key{Consumer: a.consumer, MessageID: m.UUID, Digest: knownid.Digest(m.UUID, m.Payload, m.Metadata)}
 	_, _, err := inboxtest.Protocol(a.store).Postpone(a.t.Context(), delivery.Postponed{
-		Key: inbox.Key{Consumer: a.consumer, MessageID: m.UUID}, UUID: m.UUID, Topic: topic,
+		Key: key, UUID: m.UUID, Topic: topic,
 		Payload: m.Payload, Metadata: m.Metadata, OrderingKey: m.Metadata["order"], Error: errDown.Error(),
 	}, func(int) time.Duration { return wait })
 	require.NoError(a.t, err)
