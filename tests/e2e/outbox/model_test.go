@@ -1,8 +1,10 @@
 package outbox_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -185,13 +187,20 @@ func (m *model) envelopes(t *rapid.T) []outboxstore.Envelope {
 func (m *model) append(t *rapid.T) {
 	batch := m.envelopes(t)
 	results, err := m.store.AppendOwn(context.Background(), batch...)
-	require.NoError(t, err)
+	require.Len(t, results, len(batch), "%v", err)
 
+	var wantErr error
 	for i, e := range batch {
 		id := e.Message.UUID
 		if row := m.rows[id]; row != nil {
+			conflicts := !bytes.Equal(row.payload, e.Message.Payload)
+			if conflicts {
+				wantErr = outboxstore.ErrConflict
+			}
+
 			require.Equal(t, outboxstore.AlreadyEnqueued, results[i].Outcome)
 			require.Equal(t, row.seq, results[i].Seq)
+			require.Equal(t, conflicts, results[i].Conflict)
 			continue
 		}
 
@@ -200,6 +209,8 @@ func (m *model) append(t *rapid.T) {
 
 		m.rows[id] = &modelRow{id: id, key: e.OrderingKey, topic: e.Topic, payload: e.Message.Payload, seq: results[i].Seq, state: outboxstore.Pending, due: e.DueAt.IsZero()}
 	}
+
+	require.ErrorIs(t, err, wantErr)
 }
 
 // newest returns the highest sequence number in the table.
@@ -214,7 +225,9 @@ func (m *model) rollback(t *rapid.T) {
 	batch := m.envelopes(t)
 	require.ErrorIs(t, m.work.Do(context.Background(), func(ctx context.Context) error {
 		_, err := m.store.Append(ctx, batch...)
-		require.NoError(t, err)
+		if !errors.Is(err, outboxstore.ErrConflict) {
+			require.NoError(t, err)
+		}
 		return fixture.ErrPlanned
 	}), fixture.ErrPlanned)
 }
