@@ -40,6 +40,7 @@ type cell struct {
 	extras     []string // the messages that the path or mode adds
 	repetition int      // see coordinates.check
 	paused     bool
+	withdrawn  bool // the story has canceled or erased "a"
 	// shortTimeouts is set if timeouts are so short that any delivery can exceed them on a busy machine.
 	// Runs are then not compared.
 	shortTimeouts  bool

@@ -62,9 +62,9 @@ var deadScenarios = []scenario{
 				By:       "operator",
 			}
 			c.settleAfter(c.inbox.EditDead(c.t.Context(), c.stored("a").Seq, edit))
-			c.send(c.a, c.payment("b"))
+			c.send(c.a, c.payment("b")) // the original's key differs from the edited one, which makes it a conflict
 		},
-		want: once(outcome{runs: "a a", hooks: "a", states: "a processed, a edited", seen: "90"}),
+		want: once(outcome{runs: "a a", hooks: "a", states: "a processed, a edited, a dead", seen: "90"}),
 	},
 	{
 		name:    "B6 dead-letter topic and requeue",

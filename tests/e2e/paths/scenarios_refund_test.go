@@ -138,7 +138,7 @@ var refundScenarios = []scenario{
 		then: func(c *cell) {
 			other := c.a.Copy()
 			other.Payload = []byte("90")
-			c.send(other)
+			c.publishAndSettle(other)
 			c.send(c.a)
 		},
 		want: outcome{runs: "a", hooks: "a", states: "a dead, a dead"},

@@ -82,8 +82,15 @@ func (c *cell) accept(msg *message.Message) {
 		OrderingKey:    c.orderingKey(msg),
 	}
 
-	_, err := c.inbox.AcceptOwn(c.t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope})
-	require.NoError(c.t, err)
+	results, err := c.inbox.AcceptOwn(c.t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope})
+	require.Len(c.t, results, 1, "%v", err)
+
+	// The duplicate of a canceled message would never run, so its caller must get an error.
+	var wantErr error
+	if results[0].Envelope.Message.UUID == "a" && c.withdrawn && c.stored("a").State == inbox.StateCanceled {
+		wantErr = outboxstore.ErrConflict
+	}
+	require.ErrorIs(c.t, err, wantErr)
 }
 
 func (c *cell) send(messages ...*message.Message) {
@@ -177,6 +184,7 @@ func (c *cell) settleAfter(_ inboxstore.Changed, err error) {
 
 // cancel does not wait.
 func (c *cell) cancel() {
+	c.withdrawn = true
 	result, err := c.inbox.Cancel(c.t.Context(), consumer, "a")
 	require.NoError(c.t, err)
 	c.see("in time: %t", result.InTime)
@@ -184,6 +192,7 @@ func (c *cell) cancel() {
 
 // erase does not wait.
 func (c *cell) erase() {
+	c.withdrawn = true
 	_, err := c.inbox.Erase(c.t.Context(), inbox.Erasure{MessageID: "a"})
 	require.NoError(c.t, err)
 }
