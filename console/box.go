@@ -171,7 +171,18 @@ const (
 
 // readMessage returns the message with the number seq, or errMessageNotFound. The payload is read only if the
 // last argument is withPayload. The metadata of an inbox message is returned without the library's internal entry.
-func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messageDetail, err error) {
+func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (messageDetail, error) {
+	d, err := b.readDetail(ctx, seq, payload)
+	if err != nil {
+		return d, err
+	}
+
+	d.displaced, err = b.isDisplaced(ctx, d.row)
+	return d, err
+}
+
+// readDetail is like readMessage, but does not find out whether the message is displaced.
+func (b *box) readDetail(ctx context.Context, seq int64, payload bool) (d messageDetail, err error) {
 	found := false
 	err = b.queryEach(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {
 		d.Row, d.Details, err = msgrow.ScanDetails(scan)
@@ -189,8 +200,7 @@ func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messa
 		d.Metadata = metadataWithoutInternalEntry(d)
 	}
 
-	d.displaced, err = b.isDisplaced(ctx, d.row)
-	return d, err
+	return d, nil
 }
 
 // readRows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.

@@ -45,7 +45,7 @@ func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access
 	}
 
 	err = c.inSharedTransaction(ctx, func(ctx context.Context) (err error) {
-		p.message, err = b.readMessage(ctx, seq, a.Payloads)
+		p.message, err = b.readDetail(ctx, seq, a.Payloads)
 		if err != nil {
 			return err
 		}
@@ -53,6 +53,15 @@ func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access
 		p.findings, err = c.readFindings(ctx, inbox.Lookup{MessageID: p.message.MessageID})
 		if err != nil {
 			return err
+		}
+
+		// An open page is refreshed, so it saves this query unless another message has the ID.
+		sharesID := func(f inbox.Finding) bool { return f.Consumer == p.message.Consumer() && f.Seq != seq }
+		if slices.ContainsFunc(p.findings, sharesID) {
+			p.message.displaced, err = b.isDisplaced(ctx, p.message.row)
+			if err != nil {
+				return err
+			}
 		}
 
 		p.attempts, p.attemptsErr = c.readAttempts(ctx, b, p.message)

@@ -25,7 +25,7 @@ func TestAutoCommit(t *testing.T) {
 	}
 
 	// The subtests share the outbox, whose content is checked at the end.
-	t.Run("commits each call outside a transaction as a whole", func(t *testing.T) {
+	t.Run("commits a call outside a transaction, apart from its conflicts", func(t *testing.T) {
 		require.NoError(t, publish(t.Context(), "outside"))
 
 		conflicting := message.NewMessage("outside", []byte("other"))
@@ -77,5 +77,5 @@ func TestAutoCommit(t *testing.T) {
 	for _, row := range (&queueapi.Memory{Memory: outbox}).Take(func(outboxstore.Row) bool { return true }) {
 		stored = append(stored, row.Envelope.Message.UUID)
 	}
-	require.Equal(t, []string{"outside", "detached", "after the commit"}, stored)
+	require.Equal(t, []string{"outside", "beside a conflict", "detached", "after the commit"}, stored)
 }

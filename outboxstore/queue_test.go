@@ -44,6 +44,9 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		"SELECT seq, owner FROM (SELECT seq, owner,", "SELECT seq FROM (SELECT seq,",
 	)
 
+	// Only a queue has these columns.
+	queueOnly := regexp.MustCompile(`, (o\.)?digest, (o\.)?must_run`)
+
 	// On SQLite, each table has its own indexes for the ordering keys that have a due row.
 	readyKeys := regexp.MustCompile(`(?s)ready AS NOT MATERIALIZED \(.*?\n\)`)
 
@@ -68,6 +71,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 			"renew",
 		} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
+			stored[name] = queueOnly.ReplaceAllString(stored[name], "")
 			outbox[name] = outboxOnly.ReplaceAllString(outbox[name], "")
 			outbox[name] = readyKeys.ReplaceAllString(outbox[name], "")
 			stored[name] = readyKeys.ReplaceAllString(stored[name], "")
