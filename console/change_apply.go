@@ -87,6 +87,12 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 
 	list := o.listToScan(s)
 	err = c.scanInSteps(ctx, o.box, list, o.filterAtConfirmation(), s, func(found []row, end cursor) (bool, error) {
+		if o.Name == "replay" {
+			if err := o.box.markDisplaced(ctx, found); err != nil {
+				return false, err
+			}
+		}
+
 		// Keep the confirmed rows that the action can change, and that this request has not reached before.
 		remaining := slices.DeleteFunc(o.keepConfirmedRows(found), func(r row) bool { return result.visitedSeqs[r.Seq] })
 		for len(remaining) > 0 {

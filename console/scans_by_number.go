@@ -132,9 +132,6 @@ func (n *numberScan) scanDead(
 	if err != nil {
 		return nil, cursor{}, err
 	}
-	if err := b.markDisplaced(ctx, found); err != nil {
-		return nil, cursor{}, err
-	}
 
 	// The cursor follows the whole page, so it is computed before rows are removed.
 	end = pageEnd(found, rows)
