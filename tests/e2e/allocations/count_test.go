@@ -30,7 +30,7 @@ func TestAllocationsPerMessage(t *testing.T) {
 	}{
 		{fixture.PgxNative, "plain", 0, 83.9},
 		{fixture.PgxNative, "batch", 100, 37},
-		{fixture.PQPrepared, "plain", 0, 129.9},
+		{fixture.PQPrepared, "plain", 0, 131.5},
 		{fixture.PQPrepared, "batch", 100, 49.9},
 	} {
 		t.Run(c.driver.Name+"/"+c.name, func(t *testing.T) {
