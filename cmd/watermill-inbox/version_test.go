@@ -30,7 +30,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		c.want.Go = got.Go
 		c.want.Platform = got.Platform
 		c.want.Tables = 2
-		c.want.Migrations = map[string]int{"mysql": 11, "postgres": 11, "sqlite3": 11}
+		c.want.Migrations = map[string]int{"mysql": 12, "postgres": 12, "sqlite3": 12}
 		require.Equal(t, c.want, got, name)
 	}
 }

@@ -75,7 +75,7 @@ var publishings = []publishing{
 		p.site = nextLine()
 		return p.plain.Publish("events", lostEvent("a"), lostEvent("b"))
 	}},
-	{name: "conflict", dryRun: "failed", ambient: "failed", run: func(_ context.Context, p *publishers) error {
+	{name: "conflict", dryRun: "a failed", ambient: "failed", run: func(_ context.Context, p *publishers) error {
 		p.site = nextLine()
 		return p.auto.Publish("events", lostEvent("a"), message.NewMessage("a", []byte("other")))
 	}},
