@@ -9,7 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
@@ -440,7 +439,7 @@ func (q intakeQueue) isOtherStep(msg, original *message.Message, from *rowformat
 
 	// A digest includes the ID, which differs if only the keys are equal.
 	content := inbox.Key{MessageID: earlier.MessageID, Digest: knownid.Digest(earlier.MessageID, msg.Payload, msg.Metadata)}
-	return conflicts(earlier, content) || !hasMetadata(original, transport.StableMetadata(msg.Metadata))
+	return conflicts(earlier, content) || !hasSameMetadata(msg, original)
 }
 
 // isDeadOtherStep reports whether predecessor, which may be nil, is the dead letter of another step that the append would
@@ -545,16 +544,3 @@ func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
 func (q intakeQueue) namesSameIntakeRow(other *rowformat.Intake) bool {
 	return other.HasRow() && q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
 }
-
-// hasMetadata reports whether msg has all of the entries.
-func hasMetadata(msg *message.Message, entries message.Metadata) bool {
-	for key, value := range entries {
-		if msg.Metadata[key] != value {
-			return false
-		}
-	}
-	return true
-}
-
-// isDeadLetter reports whether msg has passed through a dead-letter topic.
-func isDeadLetter(msg *message.Message) bool { return msg.Metadata[middleware.PoisonedTopicKey] != "" }
