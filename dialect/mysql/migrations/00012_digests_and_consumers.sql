@@ -70,7 +70,8 @@ SET @watermill_present = EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = IF('outbox_messages_recurring' LIKE '%.%', REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', 1), '`', ''), DATABASE())
       AND table_name = REPLACE(SUBSTRING_INDEX('outbox_messages_recurring', '.', -1), '`', '') AND column_name = 'metadata_hash');
 
-SET @watermill_step = IF(@watermill_present, 'ALTER TABLE outbox_messages_recurring DROP metadata_hash, DROP new_service, DROP program', 'DO 0');
+-- FORCE rebuilds this small table. MariaDB would otherwise only hide the columns, which still count toward the row size.
+SET @watermill_step = IF(@watermill_present, 'ALTER TABLE outbox_messages_recurring DROP metadata_hash, DROP new_service, DROP program, FORCE', 'DO 0');
 PREPARE watermill_step FROM @watermill_step;
 EXECUTE watermill_step;
 
