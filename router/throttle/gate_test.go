@@ -61,7 +61,7 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 			read := func(scan func(...any) error) (seq int64, err error) {
 				tenant := ""
 				x := new(any)
-				err = scan(x, &seq, x, x, &tenant, x, x, x, x, x, x, x, x, x, x, x)
+				err = scan(x, &seq, x, x, &tenant, x, x, x, x, x, x, x, x, x, x, x, x, x)
 				tenants[seq] = tenant
 				return seq, err
 			}

@@ -124,7 +124,7 @@ func (r *replica) start(workers int) (started []string) {
 		ScanRow: func(scan func(...any) error) (seq int64, err error) {
 			id := ""
 			x := new(any)
-			err = scan(x, &seq, x, &id, x, x, x, x, x, x, x, x, x, x, x, x)
+			err = scan(x, &seq, x, &id, x, x, x, x, x, x, x, x, x, x, x, x, x, x)
 			ids[seq] = id
 			return seq, err
 		},
