@@ -17,9 +17,9 @@ import (
 type role struct{ name, grants string }
 
 // documentedGrants is a copy of the statements in docs/security.md. If the suites read the page, they could not be cached.
-const documentedGrants = `GRANT SELECT, INSERT, UPDATE, DELETE ON inbox_messages, inbox_stored, inbox_failures, inbox_stored_overruns TO shop;
+const documentedGrants = `GRANT SELECT, INSERT, UPDATE, DELETE ON inbox_messages, inbox_stored, inbox_failures, inbox_stored_overruns, inbox_schema_consumers TO shop;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_messages, outbox_messages_schedules, outbox_messages_recurring TO shop;
-GRANT SELECT, INSERT, UPDATE, DELETE ON inbox_schema_pauses, inbox_schema_routers, inbox_schema_consumers, inbox_schema_activity, inbox_schema_attempts TO shop;
+GRANT SELECT, INSERT, UPDATE, DELETE ON inbox_schema_pauses, inbox_schema_routers, inbox_schema_activity, inbox_schema_attempts TO shop;
 GRANT SELECT ON inbox_schema TO shop;
 GRANT USAGE ON SEQUENCE inbox_stored_seq_seq, outbox_messages_seq_seq TO shop;
 `
