@@ -139,6 +139,10 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 		return 0, wrap("purge sequence numbers", err)
 	}
 
+	if err := s.digests.completeRetries(ctx, s.db); err != nil {
+		return 0, wrap("store missing digests", err)
+	}
+
 	total, err := s.series.Purge(ctx, s.kinds(keep), limit)
 	if err != nil {
 		return total, fmt.Errorf("inboxstore: %w", err)
@@ -149,7 +153,7 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 		return total, nil
 	}
 
-	if err := s.digests.advance(ctx, s.db, limit); err != nil {
+	if err := s.digests.advanceInDead(ctx, s.db, limit); err != nil {
 		return total, wrap("store missing digests", err)
 	}
 

@@ -16,7 +16,7 @@ import (
 // digestOfRow returns the digest of the message in the row with the given ID. It returns 0 if the row does not show the
 // ID and content with which the message first arrived.
 func digestOfRow(id string, msg *message.Message, origin rowformat.Origin) int64 {
-	hasUnknownID := origin.GeneratedID && origin.DeliveredID != ident.MessageIDOfRow(id, origin)
+	hasUnknownID := origin.GeneratedID && origin.InnerID == "" && origin.DeliveredID != ident.MessageIDOfRow(id, origin)
 	if hasUnknownID || rowformat.IsReused(id) {
 		return 0
 	}

@@ -15,12 +15,13 @@ import (
 // inbox row with one. Such a row would stay listed after its duplicate has succeeded. The purge therefore stores the
 // missing digests.
 //
-// No index finds these rows, so each store reads all dead and retrying rows once, a few pages with each purge. After
-// that, it reads only the rows that have died since. They include those of an earlier release that is still running.
+// No index finds these rows, so each store reads all retrying rows in its first purge, and a few pages of dead rows with
+// each purge. After that, it reads only the rows that have died since. They include those of an earlier release that is
+// still running.
 
 const (
 	maxBackfillPageSize = 500
-	maxBackfillPages    = 20 // the most pages that one purge reads, of dead and of retrying rows each
+	maxBackfillPages    = 20 // the most pages of dead rows that one purge reads
 	backfillTxSize      = 50 // the most rows that one transaction locks
 )
 
@@ -36,24 +37,6 @@ type digestBackfill struct {
 	hasReadRetries      bool
 }
 
-// advance stores the missing digests in the next pages, of at most limit rows each. It does nothing while another call
-// is running.
-func (b *digestBackfill) advance(ctx context.Context, db *sqlrun.Runner, limit int) error {
-	if !b.mu.TryLock() {
-		return nil
-	}
-	defer b.mu.Unlock()
-
-	pageSize := min(limit, maxBackfillPageSize)
-	if err := b.advanceInDead(ctx, db, pageSize); err != nil {
-		return err
-	}
-	if b.hasReadRetries {
-		return nil
-	}
-	return b.advanceInRetries(ctx, db, pageSize)
-}
-
 // scannedRow is a row of the statement scan_dead or scan_retries.
 type scannedRow[Position any] struct {
 	position    Position
@@ -61,7 +44,15 @@ type scannedRow[Position any] struct {
 	lacksDigest bool
 }
 
-func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, pageSize int) error {
+// advanceInDead stores the missing digests in the next pages of dead rows, of at most limit rows each. It does nothing
+// while another call is running.
+func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, limit int) error {
+	if !b.mu.TryLock() {
+		return nil
+	}
+	defer b.mu.Unlock()
+
+	pageSize := min(limit, maxBackfillPageSize)
 	for range maxBackfillPages {
 		page, err := backfillPage[int64](ctx, db, "scan_dead", b.diedAt, b.deadSeq, pageSize)
 		if err != nil {
@@ -81,7 +72,16 @@ func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, p
 	return nil
 }
 
-func (b *digestBackfill) advanceInRetries(ctx context.Context, db *sqlrun.Runner, pageSize int) error {
+// completeRetries stores the missing digests of all retrying rows, unless an earlier call has done so. It must precede
+// the purge of inbox rows. A retry without a digest would outlive the inbox row of its processed duplicate, and run.
+func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if b.hasReadRetries {
+		return nil
+	}
+
 	queues, err := sqlrun.AllInNewTx(ctx, db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return err
@@ -90,21 +90,18 @@ func (b *digestBackfill) advanceInRetries(ctx context.Context, db *sqlrun.Runner
 	queues = slices.DeleteFunc(queues, func(queue string) bool { return !rowformat.IsRetryQueue(queue) || queue < b.retryQueue })
 	slices.Sort(queues)
 
-	for pages := 0; len(queues) > 0; pages++ {
+	for len(queues) > 0 {
 		if queues[0] != b.retryQueue {
 			b.retryQueue = queues[0]
 			b.retryID = ""
 		}
-		if pages == maxBackfillPages {
-			return nil
-		}
 
-		page, err := backfillPage[string](ctx, db, "scan_retries", b.retryQueue, b.retryID, pageSize)
+		page, err := backfillPage[string](ctx, db, "scan_retries", b.retryQueue, b.retryID, maxBackfillPageSize)
 		if err != nil {
 			return err
 		}
 
-		if len(page) < pageSize {
+		if len(page) < maxBackfillPageSize {
 			queues = queues[1:]
 		} else {
 			b.retryID = page[len(page)-1].position
