@@ -28,7 +28,7 @@ type operatedInbox interface {
 }
 
 func runDigestCases(t *testing.T, h FindHarness) {
-	for name, test := range map[string]func(*testing.T, digestBench){
+	cases := map[string]func(*testing.T, digestBench){
 		"DisplacedDeadMessageStaysVisible":        displacedDeadMessageStaysVisible,
 		"DisplacedRetryStaysVisible":              displacedRetryStaysVisible,
 		"DisplacedMessageIsReplayedOnlyByNumber":  displacedMessageIsReplayedOnlyByNumber,
@@ -39,12 +39,19 @@ func runDigestCases(t *testing.T, h FindHarness) {
 		"EditKeepsTheDigest":                      editKeepsTheDigest,
 		"ErasureRemovesEveryDigest":               erasureRemovesEveryDigest,
 		"ErasureByTenantSparesTheOtherMessage":    erasureByTenantSparesTheOtherMessage,
-		"ErasureReachesTheFormerName":             erasureReachesTheFormerName,
 		"ErasureDeletesIDsWithAHash":              erasureDeletesIDsWithAHash,
 		"ErasureKeepsAReusedRowThatIsNeeded":      erasureKeepsAReusedRowThatIsNeeded,
-		"ErasureReachesTheIntake":                 erasureReachesTheIntake,
-		"PurgeSuppliesMissingDigests":             purgeSuppliesMissingDigests,
-	} {
+	}
+
+	// A Memory has no renames, throttled consumers or rows of earlier releases.
+	in, _ := h.New(t)
+	if bench := (digestBench{store: in.(operatedInbox)}); bench.isSQL() {
+		cases["ErasureReachesTheFormerName"] = erasureReachesTheFormerName
+		cases["ErasureReachesTheIntake"] = erasureReachesTheIntake
+		cases["PurgeSuppliesMissingDigests"] = purgeSuppliesMissingDigests
+	}
+
+	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
 			in, _ := h.New(t)
 			test(t, digestBench{store: in.(operatedInbox)})
@@ -592,10 +599,6 @@ func erasureKeepsAReusedRowThatIsNeeded(t *testing.T, b digestBench) {
 }
 
 func erasureReachesTheFormerName(t *testing.T, b digestBench) {
-	if !b.isSQL() {
-		t.Skip("a Memory does not track renames")
-	}
-
 	const renamed = "shop/" + consumer
 	b.process(t, placed.withID("a").key())
 	b.process(t, placed.withID("b").of("customer").key())
@@ -617,10 +620,6 @@ func erasureReachesTheFormerName(t *testing.T, b digestBench) {
 }
 
 func erasureReachesTheIntake(t *testing.T, b digestBench) {
-	if !b.isSQL() {
-		t.Skip("a Memory cannot serve a throttled consumer")
-	}
-
 	// The message has another ID and no tenant in its intake.
 	inIntake := placed.withID("from the broker").key()
 	inIntake.Consumer = "intake"
@@ -640,10 +639,6 @@ func erasureReachesTheIntake(t *testing.T, b digestBench) {
 }
 
 func purgeSuppliesMissingDigests(t *testing.T, b digestBench) {
-	if !b.isSQL() {
-		t.Skip("a Memory has no rows of earlier releases")
-	}
-
 	dead := []sent{placed.withID("a"), placed.withID("b"), placed.withID("c")}
 	retrying := []sent{placed.withID("d"), placed.withID("e"), placed.withID("f")}
 	for i := range dead {
