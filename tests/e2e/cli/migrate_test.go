@@ -81,7 +81,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 		require.Empty(t, missing())
 	}
 
-	_, _, stderr = tool.run(t, "migrate", "down", "--to", "11", "--yes")
+	_, _, stderr = tool.run(t, "migrate", "down", "--to", "12", "--yes")
 	require.Contains(t, stderr, "Nothing to roll back")
 }
 
