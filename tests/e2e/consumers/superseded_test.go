@@ -123,7 +123,7 @@ func TestInboxRowTakesOnlyItsOwnMessageWithIt(t *testing.T) {
 
 					stored, err := s.Stored(t.Context(), "billing")
 					require.NoError(t, err)
-					require.EqualValues(t, c.remaining, stored.Waiting)
+					require.Equal(t, c.remaining, stored.Waiting)
 
 					failures, err := storeapi.InboxOf(s).FailureCount(t.Context(), c.failed)
 					require.NoError(t, err)

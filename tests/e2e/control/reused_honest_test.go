@@ -108,7 +108,7 @@ func TestReplayOfADeadLetterWithAProvisionalKey(t *testing.T) {
 				}
 				changed, err := c.operator.ReplayDead(t.Context(), seqs...)
 				require.NoError(t, err)
-				require.EqualValues(t, 1, changed.Changed)
+				require.Equal(t, 1, changed.Changed)
 				c.awaitFinalStates()
 
 				require.Len(t, c.handled(), 1)
