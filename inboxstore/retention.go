@@ -139,7 +139,7 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 		return 0, wrap("purge sequence numbers", err)
 	}
 
-	if err := s.digests.completeRetries(ctx, s.db); err != nil {
+	if err := s.digests.completeRetries(ctx, s.db, limit); err != nil {
 		return 0, wrap("store missing digests", err)
 	}
 

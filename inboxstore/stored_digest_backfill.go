@@ -74,11 +74,11 @@ func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, l
 
 // completeRetries stores the missing digests of all retrying rows, unless an earlier call has done so. It must precede
 // the purge of inbox rows. A retry without a digest would outlive the inbox row of its processed duplicate, and run.
-func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner) error {
+func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner, limit int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if b.hasReadRetries {
+	if b.hasReadRetries || limit <= 0 {
 		return nil
 	}
 
@@ -90,18 +90,19 @@ func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner)
 	queues = slices.DeleteFunc(queues, func(queue string) bool { return !rowformat.IsRetryQueue(queue) || queue < b.retryQueue })
 	slices.Sort(queues)
 
+	pageSize := min(limit, maxBackfillPageSize)
 	for len(queues) > 0 {
 		if queues[0] != b.retryQueue {
 			b.retryQueue = queues[0]
 			b.retryID = ""
 		}
 
-		page, err := backfillPage[string](ctx, db, "scan_retries", b.retryQueue, b.retryID, maxBackfillPageSize)
+		page, err := backfillPage[string](ctx, db, "scan_retries", b.retryQueue, b.retryID, pageSize)
 		if err != nil {
 			return err
 		}
 
-		if len(page) < maxBackfillPageSize {
+		if len(page) < pageSize {
 			queues = queues[1:]
 		} else {
 			b.retryID = page[len(page)-1].position
