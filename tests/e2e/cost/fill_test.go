@@ -120,6 +120,7 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 		switch {
 		case box.name == "inbox" && k.retryQueue:
 			row["consumer"] = quote(retryQueue(o.consumer))
+			row["digest"] = "1" // or the first purge would update every retry, and leave dead row versions
 		case box.name == "inbox":
 			row["consumer"] = consumer
 		}
