@@ -46,7 +46,7 @@ func TestMigrateUpStatusDown(t *testing.T) {
 		require.Equal(t, exitUsage, r.code, flags)
 		require.Contains(t, r.stderr, "--to")
 		require.Contains(t, r.stderr, "--all")
-		require.EqualValues(t, 11, e.json(t, "migrate", "status")["migration"])
+		require.EqualValues(t, 12, e.json(t, "migrate", "status")["migration"])
 	}
 
 	r = e.run(t, "migrate", "down", "--all")
