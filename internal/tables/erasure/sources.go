@@ -29,6 +29,7 @@ type Source struct {
 	hasUniqueID bool                                // the ID is a UUID or a ULID
 	readShared  func(context.Context) (bool, error) // nil after LoadShared
 	contents    []sourceContent                     // of the messages that are not erased
+	retained    bool                                // see Retain
 }
 
 // uniqueIDPattern matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
@@ -70,6 +71,17 @@ func (s *Source) LoadShared(ctx context.Context) (err error) {
 	s.readShared = nil
 	return nil
 }
+
+// Retain records that the inbox has spared a copy of the source, because the copy is unfinished or dead. The outbox then
+// spares the source too. Without the source's payload, no later erasure could recognize the copy. s may be nil.
+func (s *Source) Retain() {
+	if s != nil {
+		s.retained = true
+	}
+}
+
+// IsRetained reports whether [Source.Retain] was called. s may be nil.
+func (s *Source) IsRetained() bool { return s != nil && s.retained }
 
 // sourceContent is what Matches compares of one outbox message. It holds the payload's hash, so that the tenant's
 // payloads need not all stay in memory.
