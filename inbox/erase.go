@@ -5,6 +5,11 @@ import (
 	"fmt"
 )
 
+// ErrErasureIncomplete is returned by an erasure that has done all it can, but may have missed some of
+// the selected data. The error's text says why, and what to do. The result counts the completed work,
+// so erase the other store before you return this error.
+var ErrErasureIncomplete = errors.New("the erasure is incomplete")
+
 // Erasure selects the messages whose data a store's Erase method removes. Set MessageID, Tenant or
 // both. A message must match every field that is set.
 //
@@ -27,6 +32,10 @@ type Erasure struct {
 	Consumer string
 	// Topic restricts the outbox's erasure to one topic. The inbox ignores it.
 	Topic string
+	// FinishedOnly spares unfinished and dead messages, which are otherwise canceled. They keep all of
+	// their data, and can still run or be replayed. [EraseResult.Spared] counts them. The Memory stores
+	// return [errors.ErrUnsupported].
+	FinishedOnly bool
 	// DryRun counts the data that would be erased, and changes nothing.
 	DryRun bool
 }
@@ -57,6 +66,12 @@ type EraseResult struct {
 	// Canceled is how many of those messages were not yet processed or published. Erasing cancels
 	// them, because a message cannot be delivered without its payload.
 	Canceled int
+	// Spared is the number of unfinished and dead messages that were not erased because of
+	// [Erasure.FinishedOnly]. Repeat the erasure after they have finished.
+	Spared int `json:",omitempty"`
+	// Unfinished lists up to 100 of the messages that Canceled or Spared counts. The Memory stores leave
+	// it empty.
+	Unfinished []UnfinishedMessage `json:",omitempty"`
 	// Errors is the number of error texts that were stored apart from their messages.
 	Errors int
 	// Unattributed is the number of messages that were not erased because their tenant is unknown.
@@ -64,4 +79,16 @@ type EraseResult struct {
 	// application's middlewares, which can set one. Repeat the erasure after they have run, or erase
 	// them by ID. Only the inbox counts them, and only if [Erasure.MessageID] is empty.
 	Unattributed int `json:",omitempty"`
+}
+
+// UnfinishedMessage identifies an unfinished or dead message that an erasure cancels or spares. It
+// holds none of the data that an erasure removes.
+type UnfinishedMessage struct {
+	// State is the state that the message had before the erasure, as Find reports it.
+	State State
+	// Consumer is the consumer that received the message. It is empty for an outbox message.
+	Consumer         string
+	Topic, MessageID string
+	// Seq is the number of the row that stored the message. It is 0 if only the broker has the message.
+	Seq int64
 }

@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -30,6 +31,10 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 	if err := errors.Join(e.Validate(), m.requireInit()); err != nil {
 		return inbox.EraseResult{}, err
 	}
+	if e.FinishedOnly {
+		return inbox.EraseResult{}, fmt.Errorf("inboxstore: Memory does not support Erasure.FinishedOnly; use a Store: %w", errors.ErrUnsupported)
+	}
+
 	return m.operator.erase(ctx, e)
 }
 

@@ -188,7 +188,7 @@ func (c *messageRows) inboxRowsWithDigest(selects func(tenant string) bool) (key
 }
 
 // isEmpty reports whether the plan erases nothing that the result counts.
-func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
+func (p erasePlan) isEmpty() bool { return p.counts.Messages+p.counts.Errors == 0 }
 
 // changesRows reports whether the plan changes any row. Stripped rows and digests are not counted.
 func (p erasePlan) changesRows() bool {

@@ -248,13 +248,12 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 	}, r.Err()
 }
 
-// newErasedJSON returns the counts of a box, or nil if the box was not selected or not reached. The conversion relies
-// on erasedJSON having the same fields as inbox.EraseResult.
+// newErasedJSON returns the counts of a box, or nil if the box was not selected or not reached.
 func newErasedJSON(b *erasure.StoreResult) *erasedJSON {
 	if b == nil {
 		return nil
 	}
-	return (*erasedJSON)(&b.EraseResult)
+	return &erasedJSON{Messages: b.Messages, Canceled: b.Canceled, Errors: b.Errors, Unattributed: b.Unattributed}
 }
 
 // explainNoData tells the user why the erasure e has found no data. If e names a message ID that the boxes do not
