@@ -27,33 +27,43 @@ var textFilters = map[string][]string{
 	"outbox": {"topic", "tenant", "ordering-key", "error", "group"},
 }
 
-func TestDiscardRejectsAnEmptyFilter(t *testing.T) {
+// bulkCommands lists the commands that change the messages which textFilters select.
+var bulkCommands = map[string][]string{
+	"inbox":  {"replay", "discard", "retry", "give-up"},
+	"outbox": {"requeue", "discard", "retry"},
+}
+
+func TestBulkCommandsRejectAnEmptyFilter(t *testing.T) {
 	e := withDeadMessages(t)
 
 	for box, flags := range textFilters {
-		for _, flag := range flags {
-			for _, beside := range []string{"--json", "--older-than 0", "--all", "1", "--" + flag + " a"} {
-				for _, value := range []string{"", " ", "\n"} {
-					args := append(strings.Fields(box+" discard --yes "+beside), "--"+flag, value)
-					r := e.run(t, args...)
-					require.Equal(t, exitUsage, r.code, "%q", args)
-					require.Regexp(t, "^watermill-inbox: usage: --"+flag+" is empty.*; set a value, or omit the flag", r.stderr, "%q", args)
-					require.Empty(t, r.stdout)
+		for _, command := range bulkCommands[box] {
+			for _, flag := range flags {
+				for _, beside := range []string{"--json", "--older-than 0", "--all", "1"} {
+					for _, value := range []string{"", " ", "\n"} {
+						args := append(strings.Fields(box+" "+command+" --yes "+beside), "--"+flag, value)
+						r := e.run(t, args...)
+						require.Equal(t, exitUsage, r.code, "%q", args)
+						require.Regexp(t, "^watermill-inbox: usage: --"+flag+" is empty.*; set a value, or omit the flag", r.stderr, "%q", args)
+						require.Empty(t, r.stdout)
+					}
 				}
 			}
 		}
 
-		require.Equal(t, "1 2", e.listed(t, box+" list"))
+		require.Equal(t, "1 2", e.listed(t, box+" list --state dead"))
 	}
 }
 
-func TestOtherDeletionsRejectAnEmptyFilter(t *testing.T) {
+func TestOtherChangesRejectAnEmptyFilter(t *testing.T) {
 	e := withDeadMessages(t)
 	for line, named := range map[string]string{
 		"erase --id a-0 --tenant @": "--tenant", "erase --tenant acme --id @": "--id",
 		"erase --id a-0 --consumer @": "--consumer", "erase --id a-0 --topic @": "--topic",
 		"inbox cancel --id a-0 --consumer @": "--consumer", "outbox cancel --id a-0 --topic @": "--topic", "outbox cancel --id a-0 --id @": "--id",
 		"inbox purge --stored 1ms --dead @": "--dead", "outbox purge --dead 1ms --forwarded @": "--forwarded", "inbox forget @": "argument",
+		"outbox republish --since 1h --topic @": "--topic", "outbox republish --since @": "--since",
+		"inbox reschedule --in 1h --id a-0 --consumer @": "--consumer", "outbox reschedule --in 1h --id a-0 --topic @": "--topic",
 		"inbox discard --all --older-than @": "--older-than", "outbox discard --all --older-than @": "--older-than",
 	} {
 		for _, value := range []string{"", "\r", "\ufeff"} {
@@ -65,22 +75,21 @@ func TestOtherDeletionsRejectAnEmptyFilter(t *testing.T) {
 	}
 }
 
-func TestOtherCommandsWarnAboutAnEmptyFilter(t *testing.T) {
+func TestReadingCommandsWarnAboutAnEmptyFilter(t *testing.T) {
+	e := withDeadMessages(t)
 	for line, flags := range map[string][]string{
-		"inbox list": textFilters["inbox"], "inbox replay -y --all": textFilters["inbox"], "inbox replay -y 1": {"topic"},
-		"inbox retry -y --all": textFilters["inbox"], "inbox give-up -y --all": textFilters["inbox"],
-		"outbox list": append([]string{"state"}, textFilters["outbox"]...), "outbox requeue -y --topic a": {"tenant", "error"},
-		"outbox retry -y --all": textFilters["outbox"], "failures": {"consumer", "topic"}, "find a-0": {"consumer", "key", "tenant"},
+		"inbox list":  textFilters["inbox"],
+		"outbox list": append([]string{"state"}, textFilters["outbox"]...),
+		"failures":    {"consumer", "topic"},
+		"find a-0":    {"consumer", "key", "tenant"},
 	} {
 		args := strings.Fields(line + " --json")
 		for _, flag := range flags {
 			args = append(args, "--"+flag, "")
 		}
 
-		e := withDeadMessages(t)
-		other := e.copied(t)
 		r := e.run(t, args...)
-		want := other.run(t, strings.Fields(line+" --json")...)
+		want := e.run(t, strings.Fields(line+" --json")...)
 		require.Equal(t, exitOK, r.code, r.stderr)
 		require.Equal(t, decode(t, want.stdout), decode(t, r.stdout), line)
 		require.NotContains(t, want.stderr, "WARNING", line)
@@ -89,13 +98,6 @@ func TestOtherCommandsWarnAboutAnEmptyFilter(t *testing.T) {
 			require.Contains(t, r.stderr, "WARNING: --"+flag+" is empty, so the flag is ignored.\n", line)
 		}
 	}
-}
-
-// copied returns a copy of the database.
-func (e environment) copied(t *testing.T) environment {
-	file := e["WATERMILL_INBOX_DSN"] + ".copy"
-	e.exec(t, "VACUUM INTO '"+file+"'")
-	return environment{"WATERMILL_INBOX_DSN": file}
 }
 
 func TestRejectedFilterIsNotReportedAsIgnored(t *testing.T) {
@@ -107,36 +109,54 @@ func TestRejectedFilterIsNotReportedAsIgnored(t *testing.T) {
 	}
 }
 
-func TestLastValueOfARepeatedFilterApplies(t *testing.T) {
+func TestRepeatedFilterIsRejected(t *testing.T) {
 	e := withDeadMessages(t)
-	const repeated = " is repeated, so only its last value applies: "
-	for _, c := range []struct{ line, warning, stdout string }{
-		{"inbox list --consumer a --consumer b", "--consumer" + repeated + `"b".`, "b-0"},
-		{"inbox list --consumer a --consumer b --consumer a", "--consumer" + repeated + `"a".`, "a-0"},
-		{"inbox list --state running --state dead", "--state" + repeated + `"dead".`, "a-0"},
-		{"outbox list --older-than 1d --older-than 0", "--older-than" + repeated + "0s.", "a-0"},
-		{"outbox list --topic a --topic=", "--topic is repeated and its last value is empty, so the flag is ignored.", "b-0"},
-		{"outbox list --topic a --topic a --older-than 1d --older-than 24h", "", "NUMBER"},
-		{"inbox list --state any --after 5 --after 1", "", "b-0"},
-		{"stats --consumer a --consumer b", "", "outbox"},
-		{"failures --topic a --topic b", "--topic" + repeated + `"b".`, "b-0"},
-		{"find a-0 --consumer b --consumer a", "--consumer" + repeated + `"a".`, "dead"},
-		{"inbox retry -y --all --failed --failed=false", "--failed" + repeated + "false.", "0 of 0"},
-		{"outbox republish -y --since 1h --since 2h", "--since" + repeated + `"2h".`, "0 of 0"},
-		{"inbox purge -y --dead 1ms --dead 7d", "--dead" + repeated + "7d.", "0 rows"},
-		{"inbox discard -y --error failed --error b", "--error" + repeated + `"b".`, "1 of 1"},
-		{"outbox discard -y --topic= --topic b", "--topic" + repeated + `"b".`, "1 of 1"},
+	for _, c := range []struct{ line, flag string }{
+		{"inbox list --consumer a --consumer b", "consumer"},
+		{"inbox list --state running --state dead", "state"},
+		{"outbox list --older-than 1d --older-than 0", "older-than"},
+		{"outbox list --topic a --topic=", "topic"},
+		{"outbox list --topic a --topic a", "topic"},
+		{"failures --topic a --topic b", "topic"},
+		{"find a-0 --consumer b --consumer a", "consumer"},
+		{"inbox retry -y --all --failed --failed=false", "failed"},
+		{"inbox replay -y --payload-contains a --payload-contains b", "payload-contains"},
+		{"outbox republish -y --since 1h --since 2h", "since"},
+		{"inbox purge -y --dead 7d --dead 1ms", "dead"},
+		{"inbox discard -y --error failed --error b", "error"},
+		{"outbox discard -y --topic= --topic b", "topic"},
+		{"inbox cancel -y --id a-0 --consumer a --consumer b", "consumer"},
+		{"outbox reschedule -y --in 1h --id a-0 --topic a --topic b", "topic"},
+		{"erase -y --id a-0 --id b-0", "id"},
 	} {
 		r := e.run(t, strings.Fields(c.line)...)
-		require.Equal(t, exitOK, r.code, r.stderr)
-		require.Contains(t, r.stdout, c.stdout, c.line)
-		require.Equal(t, c.warning != "", strings.Contains(r.stderr, "WARNING: "+c.warning), "%s: %s", c.line, r.stderr)
+
+		require.Equal(t, exitUsage, r.code, c.line)
+		require.Contains(t, r.stderr, "usage: --"+c.flag+" is repeated", c.line)
+		require.Empty(t, r.stdout, c.line)
+	}
+
+	require.Equal(t, "1 2", e.listed(t, "inbox list --state dead"))
+	require.Equal(t, "1 2", e.listed(t, "outbox list --state dead"))
+}
+
+func TestOtherFlagsCanBeRepeated(t *testing.T) {
+	e := withDeadMessages(t)
+	for line, want := range map[string]string{
+		"inbox list --state any --after 5 --after 1": "b-0",
+		"stats --consumer a --consumer b":            "outbox",
+		"inbox cancel -y --id a-0 --id b-0":          "b-0",
+	} {
+		r := e.run(t, strings.Fields(line)...)
+
+		require.NotEqual(t, exitUsage, r.code, r.stderr)
+		require.Contains(t, r.stdout, want, line)
 	}
 }
 
 // A new filter flag fails this test until it is marked with cli.MarkFilters.
 func TestEveryFilterDetectsARepetition(t *testing.T) {
-	others := strings.Fields("after all at by dry-run for force ignore-case in limit output payload raw reason yes")
+	others := strings.Fields("after all at by dry-run finished-only for force ignore-case in limit output payload raw reason yes")
 	for _, cmd := range descendants(newRootCommand(&cli.App{}, new(bool))) {
 		if (cmd.GroupID != groupMessages && (!cmd.HasParent() || cmd.Parent().GroupID != groupMessages)) || cmd.Name() == "console" {
 			continue
@@ -144,7 +164,7 @@ func TestEveryFilterDetectsARepetition(t *testing.T) {
 
 		cmd.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
 			switch kind := fmt.Sprintf("%T", flag.Value); kind {
-			case "*cli.Filter", "*messages.onceValue", "*messages.searchText", "*pflag.stringArrayValue":
+			case "*cli.Filter", "*pflag.stringArrayValue":
 			default:
 				require.Contains(t, others, flag.Name, cmd.CommandPath())
 			}
@@ -163,11 +183,11 @@ func TestBulkCommandsPrintTheirFilters(t *testing.T) {
 	for _, c := range []struct{ line, filters string }{
 		{"inbox discard --consumer a --topic orders", `--consumer "a", --topic "orders"`},
 		{"inbox discard -y --older-than 7d --group g\x1b", `--group "g\x1b", --older-than 7d`},
-		{"inbox replay --all --topic=", "none"},
+		{"inbox replay --all", "none"},
 		{"inbox replay 1", ""},
 		{"inbox retry -y 1 --failed", "--failed"},
 		{"inbox give-up -y --all --failed=false", "none"},
-		{"outbox requeue --topic a --topic b --tenant=", `--topic "b"`},
+		{"outbox requeue --topic b", `--topic "b"`},
 		{"outbox discard --payload-contains secret", "--payload-contains (exact search, text hidden)"},
 		{"outbox retry -y --metadata k=secret --ordering-key k", `--metadata (exact search, text hidden), --ordering-key "k"`},
 		{"outbox republish -y --since 1h --topic a", `--since "1h", --topic "a"`},
@@ -186,5 +206,5 @@ func TestBulkCommandsPrintTheirFilters(t *testing.T) {
 		require.NotContains(t, r.stderr, "secret", c.line)
 	}
 
-	require.Contains(t, e.run(t, "outbox", "discard", "-y", "--topic", "a", "--topic", "b", "--older-than", "0").stderr, `target="--older-than=0s --topic=b"`)
+	require.Contains(t, e.run(t, "outbox", "discard", "-y", "--topic", "b", "--older-than", "0").stderr, `target="--older-than=0s --topic=b"`)
 }

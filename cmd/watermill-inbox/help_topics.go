@@ -59,21 +59,16 @@ creates a missing file.`
 const filtersHelp = `A message must match every filter flag, such as --topic or --older-than. A command that changes
 messages prints its filters on standard error. It omits the text of --payload-contains and --metadata.
 
+Every command rejects a repeated filter with exit code 2. Only --consumer of stats, and --id of cancel
+and reschedule, can be repeated. All their values apply.
+
 An unset variable in a script results in an empty filter.
 
-  - discard rejects an empty filter with exit code 2, also beside other filters, numbers or --all.
-    Except in search text, a value of only white space counts as empty.
-  - erase, cancel, reschedule and republish also reject an empty filter. Every command rejects an
-    empty duration or search text.
-  - list, failures, find, replay, requeue, retry and give-up ignore an empty filter, and warn. A
-    change still needs numbers, --all or another filter. "inbox list" rejects an empty --state.
-
-If a filter is repeated with different values, the last value applies, and the command warns. There
-are these exceptions:
-
-  - erase and the search flags reject a repetition, as do --consumer and --topic of cancel and
-    reschedule.
-  - Every value applies for --consumer of stats, and for --id of cancel and reschedule.`
+  - A command that changes messages rejects an empty filter with exit code 2, also beside other
+    filters, numbers or --all. Except in search text and in --id of cancel and reschedule, a value of
+    only white space counts as empty.
+  - list, failures and find ignore an empty filter, and warn. "inbox list" rejects an empty --state.
+  - Every command rejects an empty duration or search text.`
 
 const changesHelp = `Commands with a --yes flag name the database and the schema, describe the change, and ask for
 confirmation.

@@ -105,6 +105,10 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root.SetFlagErrorFunc(explainFlagError)
 
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := cli.CheckFilters(cmd); err != nil {
+			return err
+		}
+
 		if cmd != version && !*showVersion { // the version must be available even with a broken settings file
 			if err := config.Load(app, cmd); err != nil {
 				return err

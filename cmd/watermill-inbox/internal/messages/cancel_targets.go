@@ -47,30 +47,23 @@ type amendmentSelection struct {
 	consumerOrTopic string // the consumer or topic of the IDs; empty if the user gave none
 }
 
-// addFlags adds --id, and --consumer or --topic. The latter counts its uses, so that parse can reject a repetition.
+// addFlags adds --id, and --consumer or --topic.
 func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
-	cmd.Flags().Var(
-		&onceValue{value: &s.consumerOrTopic},
-		b.nameKind,
-		b.nameKind+" of the messages that --id selects; required if an ID has several",
-	)
+	cmd.Flags().StringVar(&s.consumerOrTopic, b.nameKind, "",
+		b.nameKind+" of the messages that --id selects; required if an ID has several")
+	cli.MarkFilters(cmd.Flags(), b.nameKind)
 }
 
 // parse validates the selection, and sets s.seqs from args.
 func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	nameFlagUses := cmd.Flags().Lookup(b.nameKind).Value.(*onceValue).uses
-	hasNameFlag := nameFlagUses > 0
+	hasNameFlag := cmd.Flags().Changed(b.nameKind)
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:
 		return cli.Usagef("no messages selected; specify message numbers or --id; see %s --help", cmd.CommandPath())
 	case len(args) > 0 && (len(s.ids) > 0 || hasNameFlag):
 		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID",
 			b.nameKind)
-	case nameFlagUses > 1: // the last value would apply to every ID
-		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.nameKind)
-	case hasNameFlag && s.consumerOrTopic == "":
-		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.nameKind)
 	}
 
 	for _, id := range s.ids {

@@ -79,7 +79,7 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 	cli.MarkFilters(cmd.Flags(), "consumer", "topic")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		warnAboutFilters(app, cmd)
+		warnAboutEmptyFilters(app, cmd)
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, consumer)
 

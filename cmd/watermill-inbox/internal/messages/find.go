@@ -124,7 +124,7 @@ duplicate, so its replay may repeat the message's effect.`,
 			return cli.Usagef("%w\n%s", err, invalidIDHint)
 		}
 
-		warnAboutFilters(app, cmd)
+		warnAboutEmptyFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.Find(ctx, l)

@@ -83,11 +83,6 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	}
 }
 
-// inboxFilterFlags lists the flags that addInboxFilterFlags and addSearchFlags define.
-//
-// validateSelection uses it to tell whether a bulk change has a filter.
-var inboxFilterFlags = []string{"consumer", "topic", "error", "group", "older-than", payloadFlag, metadataFlag}
-
 // deadJSON is the JSON form of a dead message.
 type deadJSON struct {
 	Seq      int64  `json:"seq"`

@@ -98,7 +98,7 @@ messages without a number, because the inbox does not store their payload or met
 			return err
 		}
 
-		warnAboutFilters(app, cmd)
+		warnAboutEmptyFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)

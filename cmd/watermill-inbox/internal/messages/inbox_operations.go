@@ -75,8 +75,7 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 		}
 	}
 
-	cmd := inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
-	return withEmptyFiltersRejected(cmd)
+	return inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
 }
 
 const lockedHint = "A delivery in progress may have locked the message. Run the command again."
@@ -289,11 +288,9 @@ func inboxOperationCommand(
 			return err
 		}
 
-		if err := validateSelection(cmd, inboxFilterFlags, seqs, all); err != nil {
+		if err := validateSelection(cmd, "consumer", seqs, all); err != nil {
 			return err
 		}
-
-		warnAboutFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)

@@ -1,7 +1,10 @@
 package messages
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
@@ -19,44 +22,21 @@ func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// withEmptyFiltersRejected makes cmd reject a filter flag with an empty value, adds that rule to its help, and returns
-// cmd. It replaces cmd.Args, which cobra calls before RunE. Other commands ignore such a filter with a warning. If a
-// deletion did that, an unset variable in a script would remove more than was intended.
-func withEmptyFiltersRejected(cmd *cobra.Command) *cobra.Command {
-	cmd.Long += "\n\nAn empty filter is rejected, because an unset variable in a script would widen the deletion."
-	cmd.Args = func(cmd *cobra.Command, _ []string) error { return rejectEmptyFilters(cmd) }
-	return cmd
-}
-
 // validateSelection requires message numbers (seqs), a filter or --all. Numbers cannot be combined with the other
-// two. filters names the command's filter flags, of which the errors suggest the first. A filter with an empty value
-// does not count, because it would select every message.
-func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
-	filtered := false
-	emptyFilter := ""
-	for _, name := range filters {
-		if !cmd.Flags().Changed(name) {
-			continue
-		}
-
-		if cmd.Flags().Lookup(name).Value.String() == "" {
-			emptyFilter = name
-		} else {
-			filtered = true
-		}
-	}
+// two. The errors suggest the filter flag named suggested.
+func validateSelection(cmd *cobra.Command, suggested string, seqs []int64, all bool) error {
+	selects := func(flag *pflag.Flag) bool { return flag.Name != "failed" }
+	filtered := slices.ContainsFunc(cli.GivenFilters(cmd), selects)
 
 	nothingSelected := len(seqs) == 0 && !filtered && !all
 	switch {
-	case nothingSelected && emptyFilter != "": // an unset variable in a script would select everything
-		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", emptyFilter)
 	case len(seqs) > 0 && (filtered || all):
 		return cli.Usagef("message numbers cannot be combined with filters or --all")
 	case nothingSelected && cmd.Flags().Changed("failed"):
-		return cli.Usagef("--failed only narrows a selection; add --all, --%s or message numbers", filters[0])
+		return cli.Usagef("--failed only narrows a selection; add --all, --%s or message numbers", suggested)
 	case nothingSelected:
 		return cli.Usagef("no messages selected; specify message numbers, a filter such as --%s, or --all; see %s --help",
-			filters[0], cmd.CommandPath())
+			suggested, cmd.CommandPath())
 	}
 
 	return nil

@@ -75,20 +75,6 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	}
 }
 
-// outboxFilterFlags lists the flags that addOutboxFilterFlags and addSearchFlags define.
-//
-// validateSelection uses it to tell whether a bulk change has a filter.
-var outboxFilterFlags = []string{
-	"topic",
-	"tenant",
-	"ordering-key",
-	"error",
-	"group",
-	"older-than",
-	payloadFlag,
-	metadataFlag,
-}
-
 // outboxJSON is the JSON form of an outbox row.
 type outboxJSON struct {
 	Seq   int64  `json:"seq"`

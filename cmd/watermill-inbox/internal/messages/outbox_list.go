@@ -102,7 +102,7 @@ is full, which is slow if few messages match.` + searchHelp,
 			return err
 		}
 
-		warnAboutFilters(app, cmd)
+		warnAboutEmptyFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()

@@ -75,8 +75,7 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 		}
 	}
 
-	cmd := outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
-	return withEmptyFiltersRejected(cmd)
+	return outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
 }
 
 // outboxOperationCommand returns a command that applies the result of newOperation to the outbox
@@ -101,11 +100,9 @@ func outboxOperationCommand(
 			return err
 		}
 
-		if err := validateSelection(cmd, outboxFilterFlags, seqs, all); err != nil {
+		if err := validateSelection(cmd, "topic", seqs, all); err != nil {
 			return err
 		}
-
-		warnAboutFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)

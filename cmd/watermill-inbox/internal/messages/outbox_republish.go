@@ -81,8 +81,6 @@ narrow. A second run also selects the messages that the first run has sent.`,
 			}
 		}
 
-		warnAboutFilters(app, cmd)
-
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			republish := operation{
 				promptFormat:  "send %s again. This cannot be undone",

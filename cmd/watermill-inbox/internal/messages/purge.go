@@ -125,8 +125,6 @@ func purgeCommand(
 			return cli.Usagef("specify at least one age, such as --%s 7d", kinds[0].flag)
 		}
 
-		warnAboutFilters(app, cmd)
-
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			for _, kind := range kinds {
 				if *kind.age > 0 && kind.checkAge != nil {

@@ -26,40 +26,37 @@ Encrypted or compressed payloads cannot be searched.
 A search uses no index. It reads messages until it has --limit matches, and reports its progress on
 standard error. If you interrupt it, it reports its matches and the value of --after that continues it.`
 
-// searchText is the value of --payload-contains or --metadata. It holds the text of every use of the flag, so that
-// parse can reject a repetition. The text is message data and standard error is often a log, so no error or audit
-// line may quote it.
-type searchText []string
+// searchText is the value of --payload-contains or --metadata. The text is message data and standard error is often a
+// log, so no error or audit line may quote it.
+type searchText struct {
+	text  string
+	isSet bool
+}
 
 func (*searchText) Type() string { return "string" }
 
 // Set never fails, because the flag parser would quote the text in its error.
 func (t *searchText) Set(text string) error {
-	*t = append(*t, text)
+	t.text = text
+	t.isSet = true
 	return nil
 }
 
 // String hides the text, because the audit line, which records a command on standard error, prints the flags' values.
 func (t *searchText) String() string {
-	if len(*t) == 0 {
+	if !t.isSet {
 		return ""
 	}
 	return "[hidden]"
 }
 
-// parse returns the text, or "" if the flag is not set. flag is its name, for errors. It rejects a repeated flag and
-// an empty text.
+// parse returns the text, or "" if the flag is not set. flag is its name, for errors. It rejects an empty text, with
+// which an unset variable in a script would select everything.
 func (t *searchText) parse(flag string) (string, error) {
-	switch values := *t; {
-	case len(values) == 0:
-		return "", nil
-	case len(values) > 1:
-		return "", cli.Usagef("--%s is set %d times; set it once", flag, len(values))
-	case values[0] == "": // an unset variable in a script would select everything
+	if t.isSet && t.text == "" {
 		return "", cli.Usagef("--%s is empty; set a value, or omit the flag", flag)
-	default:
-		return values[0], nil
 	}
+	return t.text, nil
 }
 
 // addSearchFlags defines the search flags, and sets cmd.PreRunE to validate them and fill the returned query. The
@@ -69,6 +66,8 @@ func addSearchFlags(cmd *cobra.Command) *search.Query {
 	cmd.Flags().Var(&payload, payloadFlag,
 		"filter by literal text in the payload; case-sensitive unless --ignore-case is set")
 	cmd.Flags().Var(&metadata, metadataFlag, "filter by a whole metadata entry, as KEY=VALUE")
+	cli.MarkFilters(cmd.Flags(), payloadFlag, metadataFlag)
+
 	var q search.Query
 	cmd.Flags().BoolVar(&q.IgnoreCase, ignoreCaseFlag, false,
 		"make --payload-contains and --metadata ignore letter case, outer spaces and Unicode normalization")
