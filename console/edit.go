@@ -28,10 +28,6 @@ import (
 // If the form is invalid, the handler shows it again and changes nothing.
 func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.parseFormOrRespond(w, r, a) {
-			return
-		}
-
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 

@@ -28,8 +28,8 @@ func editURL(d messageDetail) template.URL {
 	return template.URL(page + "/edit?" + identity)
 }
 
-// editReloadHandler returns the handler that redirects a GET request for an edit's URL to the message's page. The
-// JavaScript of the result page turns a reload into such a request, so that the edit is not submitted again. The
+// editReloadHandler returns the handler that redirects a GET request for an edit's URL to the message's page. A
+// browser without JavaScript shows that URL with the result, so a user can open it again. The
 // redirect retains the query with the message ID, so the message's page can redirect to the new number.
 func (c *console) editReloadHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {

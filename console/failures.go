@@ -64,7 +64,7 @@ func (c *console) readFailures(ctx context.Context, f filter) (found failureGrou
 func (c *console) serveFailures(w http.ResponseWriter, r *http.Request, a Access) {
 	f, pageNumber, err := parseFailuresQuery(r.URL.Query())
 	if err != nil {
-		c.writeError(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+		c.writeInvalidFilter(w, r, a, err)
 		return
 	}
 

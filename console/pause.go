@@ -34,10 +34,6 @@ func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Acces
 // log. For the outbox, the result page warns if no stored message matches the topic or prefix.
 func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.parseFormOrRespond(w, r, a) {
-			return
-		}
-
 		p := inbox.Pause{
 			Name:   r.PostForm.Get("name"),
 			By:     a.User,
@@ -134,10 +130,6 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 // the audit log. The name must be exactly that of the pause.
 func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.parseFormOrRespond(w, r, a) {
-			return
-		}
-
 		name := r.PostForm.Get("name")
 		if !c.validatePauseOrRespond(w, r, a, b, name) {
 			return

@@ -18,10 +18,6 @@ import (
 // log. If the typed time is invalid, it shows the form again with that text and the problem.
 func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.parseFormOrRespond(w, r, a) {
-			return
-		}
-
 		seq, err := parseMessageNumber(r)
 		if err != nil {
 			c.writeQueryError(r.Context(), w, r, a, err)

@@ -97,12 +97,19 @@ func (c *console) writePage(w http.ResponseWriter, r *http.Request, a Access, na
 func (c *console) render(
 	w http.ResponseWriter, r *http.Request, a Access, status int, name, title string, data map[string]any,
 ) {
+	reload, hasReload := data["Reload"]
+	if !hasReload {
+		reload = reloadURL(r)
+	}
+
 	var page bytes.Buffer // buffered, so that a template error cannot send a partial page
 	err := templates[name].ExecuteTemplate(&page, "layout", map[string]any{
 		"Title":     title,
 		"Access":    a,
 		"Timeout":   c.cfg.Timeout,
-		"Posted":    r.Method == http.MethodPost, // turns auto-refresh off, because a reload would repeat the action
+		"Posted":    r.Method == http.MethodPost,
+		"Reload":    reload, // the page that a reload opens instead of repeating a POST
+		"FormID":    newFormID(r),
 		"Root":      rootURL(r),
 		"Link":      c.cfg.Link,
 		"Page":      name,

@@ -17,10 +17,10 @@ func (c *console) routes() http.Handler {
 	mux.Handle("GET /failures", c.requirePermission(maySee, c.serveFailures))
 	mux.Handle("GET /find", c.requirePermission(maySee, c.serveFind))
 	mux.Handle("GET /confirm", c.requirePermission(maySee, c.serveConfirm))
-	mux.Handle("POST /change", c.requirePermission(maySee, c.serveChange)) // serveChange checks the action's permission
+	mux.Handle("POST /change", c.requirePermission(maySee, c.submittedOnce(c.serveChange))) // it checks the action's permission
 	mux.Handle("GET /erase", c.requirePermission(mayErase, c.serveEraseForm))
-	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.serveEraseDryRun))
-	mux.Handle("POST /erase", c.requirePermission(mayErase, c.serveErase))
+	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.submittedOnce(c.serveEraseDryRun)))
+	mux.Handle("POST /erase", c.requirePermission(mayErase, c.submittedOnce(c.serveErase)))
 
 	if c.inbox != nil {
 		// The permission to replay also covers pausing, resuming and rescheduling.
@@ -38,10 +38,10 @@ func (c *console) routes() http.Handler {
 
 		// A GET of the edit URL only redirects to the message's page, so it needs no permission to edit.
 		mux.Handle("GET /"+b.name+"/{seq}/edit", c.requirePermission(maySee, c.editReloadHandler(b)))
-		mux.Handle("POST /"+b.name+"/{seq}/edit", c.requirePermission(mayEdit, c.editHandler(b)))
-		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.requirePermission(mayReplay, c.rescheduleHandler(b)))
-		mux.Handle("POST /"+b.name+"/pause", c.requirePermission(mayReplay, c.pauseHandler(b)))
-		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.resumeHandler(b)))
+		mux.Handle("POST /"+b.name+"/{seq}/edit", c.requirePermission(mayEdit, c.submittedOnce(c.editHandler(b))))
+		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.requirePermission(mayReplay, c.submittedOnce(c.rescheduleHandler(b))))
+		mux.Handle("POST /"+b.name+"/pause", c.requirePermission(mayReplay, c.submittedOnce(c.pauseHandler(b))))
+		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.submittedOnce(c.resumeHandler(b))))
 	}
 
 	assets, _ := fs.Sub(assetFiles, "assets") // cannot fail: "assets" is a valid path

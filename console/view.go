@@ -25,7 +25,7 @@ var templates = parseTemplates()
 func parseTemplates() map[string]*template.Template {
 	names := []string{
 		"now", "failures", "list", "confirm", "changed", "message", "edited",
-		"find", "refused", "pause", "reschedule", "erase", "outcome",
+		"find", "refused", "pause", "reschedule", "erase", "outcome", "invalid_filter",
 	}
 
 	pages := map[string]*template.Template{}

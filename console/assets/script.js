@@ -17,10 +17,16 @@ all(".script").forEach((part) => { part.hidden = false; });
 const bookmark = document.querySelector("a[rel=bookmark]");
 if (bookmark && !location.search) history.replaceState(null, "", bookmark.href + location.hash);
 
-// Replacing the history entry drops its form data, so a reload does not submit the form again.
-// The attribute's value, if any, is the page that a reload opens.
-const result = document.querySelector("[data-reload-as-get]");
-if (result) history.replaceState(null, "", result.dataset.reloadAsGet || location.href);
+// Replacing the history entry of a POST drops its form data, so neither a reload nor Back submits the form again.
+// They open the page in this attribute instead. See submission.go.
+const reloadURL = document.body.dataset.reloadAsGet;
+if (reloadURL) {
+  // The new URL can be in another directory, so resolve the page's relative URLs first.
+  for (const name of ["href", "action", "formaction"]) {
+    all(`body [${name}]`).forEach((element) => element.setAttribute(name, new URL(element.getAttribute(name), location.href)));
+  }
+  history.replaceState(null, "", reloadURL);
+}
 
 // copy writes text to the clipboard, and reports whether it succeeded.
 async function copy(text) {
@@ -105,8 +111,8 @@ ticks.forEach((tick, at) => tick.addEventListener("click", (event) => {
 document.getElementById("every")?.addEventListener("change", (event) => ticks.forEach((tick) => { tick.checked = event.target.checked; }));
 
 // Auto-refresh is on by default only on the overview. It starts off on confirmation and result pages,
-// because reloading a result page would repeat the action.
-const answer = "answer" in document.body.dataset || document.querySelector(".ask");
+// because a reload would replace the question or the result.
+const answer = reloadURL || document.querySelector(".ask");
 refresh.value = answer ? "0" : sessionStorage.getItem("refresh") || refresh.dataset.default;
 refresh.addEventListener("change", () => sessionStorage.setItem("refresh", refresh.value));
 
