@@ -32,6 +32,34 @@ func TestF1_F2_PauseForADuration(t *testing.T) {
 	}
 }
 
+func TestPauseWithoutAnEndBesideATimedPause(t *testing.T) {
+	e := migrated(t)
+	e.ok(t, "inbox", "pause", "billing", "-y", "--for", "30m")
+
+	paused := e.ok(t, "inbox", "pause", "mailing", "-y")
+
+	require.Regexp(t, `mailing +20\S+Z +no end`, paused)
+	require.Regexp(t, `mailing +20\S+Z +no end`, e.ok(t, "stats"))
+}
+
+func TestExtendedPauseKeepsItsReason(t *testing.T) {
+	e := migrated(t)
+	e.ok(t, "inbox", "pause", "billing", "-y", "--for", "1h", "--reason", "maintenance")
+
+	require.Regexp(t, `(?s)paused for 2h,.*maintenance`, e.ok(t, "inbox", "pause", "billing", "-y", "--for", "2 hours"))
+	require.Regexp(t, `(?s)paused for 3h,.*incident`, e.ok(t, "inbox", "pause", "billing", "-y", "--for", "3H", "--reason", "incident"))
+}
+
+func TestUnchangedPauseAnnouncesNoEffect(t *testing.T) {
+	e := migrated(t)
+	e.ok(t, "inbox", "pause", "billing", "-y")
+
+	r := e.run(t, "inbox", "pause", "billing", "-y", "--for", "1h")
+
+	require.Contains(t, r.stdout, "the pause is unchanged")
+	require.NotContains(t, r.stderr, "takes effect")
+}
+
 // Services read the pauses as the command does. A pause that stats hides, and that resume cannot find, therefore stops
 // nothing, even while its row remains.
 func TestF1_F2_EndedPauseNeedsNoResume(t *testing.T) {

@@ -49,12 +49,12 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"workers":               {"20000", number + "between 1 and 10000"},
 		"poll":                  {"1us", number + "at least 1ms"},
 		"lease":                 {"1ms", number + "at least 100ms"},
-		"publish-timeout":       {"-1s", number + "at least 1ms"},
-		"drain-timeout":         {"-1s", number + "at least 1ms"},
+		"publish-timeout":       {"1us", number + "at least 1ms"},
+		"drain-timeout":         {"1us", number + "at least 1ms"},
 		"max-rejections":        {"-1", number + "between 1 and 1000000"},
 		"delete-forwarded":      {"2", "is invalid; use true or false"},
-		"keep-forwarded":        {"-1h", "is invalid; use a non-negative duration, such as 90m, 36h or 30d"},
-		"keep-dead":             {"7 days", "is invalid; use a non-negative duration"},
+		"keep-forwarded":        {"-1h", "is invalid"},
+		"keep-dead":             {"99999d", "is invalid"},
 	}
 
 	started := false

@@ -4,7 +4,6 @@ package messages
 
 import (
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // parseSeqs parses arguments as message numbers. Its errors give an argument's position instead of its text, which
@@ -47,34 +47,20 @@ func textProblem(value string) string {
 	return inbox.TextFault(value, inbox.MaxID)
 }
 
-// parseTime parses text, the value of the named flag. Besides RFC 3339, it accepts a space instead of the T, a time
-// without seconds, and the shorter offsets that PostgreSQL and date(1) print. It rejects a time without a zone instead
-// of guessing one.
+// parseTime parses text, the value of the named flag, as an absolute time.
 func parseTime(flag, text string) (time.Time, error) {
-	normal := strings.Replace(strings.ToUpper(strings.TrimSpace(text)), " ", "T", 1)
-	problem := "is not a valid time"
-	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
-		for _, zone := range []string{"Z07:00", "Z0700", "Z07"} {
-			t, err := time.Parse(layout+zone, normal)
-			if err != nil {
-				continue
-			}
+	t, err := parseTimeFlag(flag, text, timeutil.ParseSince)
+	return t.Resolve(time.Now()), err
+}
 
-			if year := t.UTC().Year(); year < 1970 || year > 9999 {
-				return t, cli.Usagef("%s must be in the years 1970 to 9999, got year %d", flag, year)
-			}
-
-			return t, nil
-		}
-
-		// This parse only selects a more helpful error.
-		if _, err := time.Parse(layout, normal); err == nil {
-			problem = "has no time zone"
-		}
+// parseTimeFlag parses text, the value of the named flag, with one of the parsers of package timeutil.
+func parseTimeFlag(flag, text string, parse func(string) (timeutil.Time, error)) (timeutil.Time, error) {
+	t, err := parse(text)
+	if err != nil {
+		return timeutil.Time{}, cli.Usagef("%s %q is invalid: %w", flag, output.Clean(text, output.MaxQuoted), err)
 	}
 
-	return time.Time{}, cli.Usagef("%s %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
-		flag, output.Clean(text, output.MaxQuoted), problem)
+	return t, nil
 }
 
 // onceValue is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag

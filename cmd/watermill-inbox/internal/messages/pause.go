@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // pauseJSON is the JSON form of a pause.
@@ -45,7 +47,8 @@ either.
 
 With --for, the pause ends automatically, on the database's clock. A name has one pause, and the later
 end wins. A pause without an end outlasts all others. If the name is already paused for at least as
-long, the command changes nothing, and exits with code 0. To shorten a pause, resume it first.`
+long, the command changes nothing, and exits with code 0. An extended pause keeps its reason, unless
+you give another. To shorten a pause, resume it first.`
 
 // pauseCommand returns "inbox pause", which pauses a consumer, or "outbox pause", which pauses a topic. Only the
 // outbox allows prefixes, so b.allowsPrefixes also selects its help text.
@@ -73,11 +76,12 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 
 	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
 	by := cmd.Flags().String("by", "", "name to store with the pause (default: the current user)")
-	length := config.AgeFlag(cmd.Flags(), "for", 0, "end the pause after this time, such as 30m or 2d (default: no end)")
+	var length time.Duration
+	config.DurationVar(cmd.Flags(), &length, "for", 0, "end the pause after this time, such as 30m or 2d (default: no end)")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// A shorter pause could end before it is stored, which the command would report as "already paused".
-		if cmd.Flags().Changed("for") && time.Duration(*length) < time.Second {
+		// A shorter pause could end before it is stored.
+		if cmd.Flags().Changed("for") && length < time.Second {
 			return cli.Usagef("--for must be at least 1s; omit it for a pause without an end")
 		}
 
@@ -95,7 +99,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 
 // pause warns about an unknown name, asks for confirmation, and stores the pause. It then writes an audit line, and
 // prints the box's pauses. A length of 0 means that the pause has no end.
-func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p inbox.Pause, length *config.Age) error {
+func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p inbox.Pause, length time.Duration) error {
 	if _, err := b.readPauses(ctx, db); err != nil { // report a missing privilege before the prompt
 		return err
 	}
@@ -104,17 +108,26 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 	result.Unknown, result.Suggestions = b.warnIfUnknown(ctx, app, db, p.Name)
 
 	forLength := ""
-	if *length > 0 {
-		forLength = " for " + length.String()
+	if length > 0 {
+		forLength = " for " + timeutil.FormatDuration(length)
 	}
 
 	if err := app.Confirm(ctx, "pause %s %q on every replica%s", b.nameKind, p.Name, forLength); err != nil {
 		return err
 	}
 
+	// The store replaces the whole pause, so extending one would otherwise delete its reason. The pauses are read
+	// again, because they can change while the prompt is open.
+	pauses, err := b.readPauses(ctx, db)
+	if err != nil {
+		return err
+	}
+	current, wasPaused := findPause(pauses, p.Name)
+	p.Reason = cmp.Or(p.Reason, current.Reason)
+
 	// The time at the prompt does not count toward the pause.
-	if *length > 0 {
-		p.Until = time.Now().Add(time.Duration(*length))
+	if length > 0 {
+		p.Until = time.Now().Add(length)
 	}
 
 	changed, err := b.store(db).Pause(ctx, p)
@@ -122,7 +135,14 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 		return err
 	}
 
-	summary := fmt.Sprintf("%s %q was already paused; the pause is unchanged", b.nameKind, p.Name)
+	// The store also changes nothing if a short pause has ended while it waited for the database.
+	hasEnded := length > 0 && time.Now().After(p.Until)
+	if !changed && !wasPaused && hasEnded {
+		return fmt.Errorf("%s %q was not paused, because the pause ended before it could be stored; use a longer --for",
+			b.nameKind, p.Name)
+	}
+
+	summary := fmt.Sprintf("%s %q was already paused for at least as long; the pause is unchanged", b.nameKind, p.Name)
 	if changed {
 		result.Changed = 1
 		summary = fmt.Sprintf("%s %q paused%s", b.nameKind, p.Name, forLength)
@@ -137,8 +157,19 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 		return err
 	}
 
-	app.Notef("A pause takes effect within 5 seconds.")
+	if changed {
+		app.Notef("A pause takes effect within 5 seconds.")
+	}
 	return nil
+}
+
+// findPause returns the pause that has exactly this name.
+func findPause(pauses []pauseJSON, name string) (p pauseJSON, found bool) {
+	i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name })
+	if i < 0 {
+		return p, false
+	}
+	return pauses[i], true
 }
 
 func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
@@ -174,9 +205,8 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 	result := pauseResultJSON{Name: name}
 	summary := fmt.Sprintf("there is no pause named %q", name)
 
-	i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name })
-	if i >= 0 {
-		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.nameKind, name, pauses[i].describe()); err != nil {
+	if current, found := findPause(pauses, name); found {
+		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.nameKind, name, current.describe()); err != nil {
 			return err
 		}
 
@@ -285,7 +315,7 @@ func (p pauseJSON) since() string {
 // until formats the time at which the pause ends.
 func (p pauseJSON) until() string {
 	if p.Until == nil {
-		return "resumed"
+		return "no end"
 	}
 	return output.Time(*p.Until)
 }

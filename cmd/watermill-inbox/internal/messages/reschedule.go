@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // rescheduleCommand returns "inbox reschedule" or "outbox reschedule", which changes the due time of messages. The code
@@ -27,25 +28,28 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 	}
 
 	s.addFlags(cmd, b)
-	at := cmd.Flags().String("at", "", "new due time in RFC 3339 format, with a time zone, such as 2030-03-02T10:00:00Z")
-	in := config.AgeFlag(cmd.Flags(), "in", 0,
+	at := cmd.Flags().String("at", "", "new due time, with a time zone, such as 2030-03-02T10:00:00Z")
+	var delay time.Duration
+	config.DurationVar(cmd.Flags(), &delay, "in", 0,
 		"new due time as a delay from the database's time before the prompt, such as 90m or 7d; 0 means now")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("at") == cmd.Flags().Changed("in") {
 			return cli.Usagef("specify either --at or --in; see %s --help", cmd.CommandPath())
 		}
 
-		// cancelOrReschedule calls due with the database's time, so that --in does not depend on this machine's clock.
-		due := func(now time.Time) time.Time { return now.Add(time.Duration(*in)) }
+		due := timeutil.Time{Offset: delay}
 		if cmd.Flags().Changed("at") {
-			t, err := parseTime("--at", *at)
+			var err error
+			due, err = parseTimeFlag("--at", *at, timeutil.ParseDue)
 			if err != nil {
 				return err
 			}
-			due = func(time.Time) time.Time { return t }
 		}
 
-		return cancelOrReschedule(cmd, args, app, b, s, due)
+		// cancelOrReschedule resolves due with the database's time, so that a delay does not depend on this machine's
+		// clock.
+		return cancelOrReschedule(cmd, args, app, b, s, due.Resolve)
 	}
 
 	return app.WithYesFlag(cmd)

@@ -28,7 +28,7 @@ type ForwardConfig struct {
 	listenAddress             string
 	logLevel                  string
 	version                   string // program version for the startup log
-	keepForwarded, keepDead   *config.Age
+	keepForwarded, keepDead   time.Duration
 }
 
 // TopicPlaceholder is replaced by the message's topic in the exchange and the routing key.
@@ -135,19 +135,20 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 		"name recorded on the rows that this forwarder leases (default: host name, process ID and a random suffix)")
 	f.IntVar(&c.Batch, "batch", 200, "maximum number of messages to claim per query, 1 to 10000")
 	f.IntVar(&c.Workers, "workers", 100, "maximum number of messages to publish concurrently, 1 to 10000")
-	f.DurationVar(&c.Poll, "poll", time.Second, "maximum interval between polls for new messages, at least 1ms")
-	f.DurationVar(&c.Lease, "lease", time.Minute,
+	config.DurationVar(f, &c.Poll, "poll", time.Second, "maximum interval between polls for new messages, at least 1ms")
+	config.DurationVar(f, &c.Lease, "lease", time.Minute,
 		"how long a claim on a message lasts unless it is renewed, at least 100ms")
-	f.DurationVar(&c.PublishTimeout, "publish-timeout", 30*time.Second, "timeout for publishing one message, at least 1ms")
-	f.DurationVar(&c.DrainTimeout, "drain-timeout", 10*time.Second,
+	config.DurationVar(f, &c.PublishTimeout, "publish-timeout", 30*time.Second,
+		"timeout for publishing one message, at least 1ms")
+	config.DurationVar(f, &c.DrainTimeout, "drain-timeout", 10*time.Second,
 		"how long shutdown waits for publishes in progress, at least 1ms")
 	f.IntVar(&c.MaxRejections, "max-rejections", 0,
 		"number of broker rejections after which a message is dead, 1 to 1000000 (default 5); unless you set it, errors of unknown cause are retried for about 3 hours")
 
 	f.BoolVar(&c.DeleteForwarded, "delete-forwarded", false, "delete messages as soon as they are published")
-	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour,
+	config.DurationVar(f, &c.keepForwarded, "keep-forwarded", 7*24*time.Hour,
 		"how long to retain published messages; 0 retains them indefinitely")
-	c.keepDead = config.AgeFlag(f, "keep-dead", 0,
+	config.DurationVar(f, &c.keepDead, "keep-dead", 0,
 		"how long to retain dead messages; by default, or with 0, they stay until they are requeued or discarded")
 
 	f.VisitAll(config.BindEnv)
@@ -230,8 +231,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	})
 
 	policy := outboxstore.PurgePolicy{
-		Forwarded: time.Duration(*c.keepForwarded),
-		Dead:      time.Duration(*c.keepDead),
+		Forwarded: c.keepForwarded,
+		Dead:      c.keepDead,
 		Chunk:     database.PurgeChunk,
 	}
 	wg.Go(func() { purgeLoop(background, db.Outbox, policy, metrics.provider, logger) })
