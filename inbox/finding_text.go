@@ -38,19 +38,13 @@ func (f Finding) describeState() string {
 			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, formatTime(f.At))
 		}
 		if f.Seq == 0 { // the message's row has been purged, so it has no number
-			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
+			return fmt.Sprintf("canceled for consumer %s at %s; %s", f.Consumer, formatTime(f.At), f.describeRedelivery())
 		}
 
-		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, formatTime(f.At))
+		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; %s", f.Consumer, f.Seq, formatTime(f.At), f.describeRedelivery())
 
 	case StateHandled:
-		// A processed message is normally found through its inbox row, which has no number. A number means that
-		// only the stored message is left, and that does not deduplicate.
-		if f.Seq != 0 {
-			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted",
-				f.Consumer, formatTime(f.At))
-		}
-		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
+		return fmt.Sprintf("processed by consumer %s at %s; %s", f.Consumer, formatTime(f.At), f.describeRedelivery())
 
 	case StateRunning:
 		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, formatTime(f.Until))
@@ -111,6 +105,14 @@ func (f Finding) describeState() string {
 
 	const maxStateLength = 64
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), maxStateLength))
+}
+
+// describeRedelivery says what happens to a redelivery of a processed or canceled inbox message.
+func (f Finding) describeRedelivery() string {
+	if f.InboxRowDeleted {
+		return "a redelivery would be handled again, because the inbox row was deleted"
+	}
+	return "a redelivery is skipped"
 }
 
 // describeWaiting describes an unclaimed message that has no failed attempts. where names its consumer or topic.

@@ -117,13 +117,13 @@ func (rows facts) applyCanceledAndErased(found []inbox.Finding) []inbox.Finding 
 		found[i].Erased = row.Erased && !slices.ContainsFunc(rows, hasDigest)
 
 		// A cancellation can be outdated: the message is canceled, its inbox row is purged, and a redelivery is then
-		// processed. The new inbox row is later than the cancellation, and its finding stands. A finding with a Seq
-		// comes from the stored row itself, so there is no such inbox row.
-		stillCanceled := row.state == storedCanceled && (finding.Seq != 0 || !finding.At.After(row.finishedAt))
+		// processed. The new inbox row is later than the cancellation, and its finding stands.
+		stillCanceled := row.state == storedCanceled && (finding.InboxRowDeleted || !finding.At.After(row.finishedAt))
 		if stillCanceled {
 			found[i] = row.Finding
 			found[i].State = inbox.StateCanceled
 			found[i].At = row.finishedAt
+			found[i].InboxRowDeleted = finding.InboxRowDeleted
 			if row.stripped { // its content is deleted, so report no row number from which to read it
 				found[i].Seq = 0
 			}
@@ -193,6 +193,9 @@ func (rows facts) combine(consumer string) (found []inbox.Finding) {
 			if !f.isFinished() {
 				reported[f.Consumer] = true
 			}
+
+			// A finished stored row is reported only if no inbox row shows the message as processed.
+			f.InboxRowDeleted = f.State == inbox.StateHandled && f.table == tableStored
 
 			// A dead or processed message reports when it finished. The original of an edit keeps f.at.
 			f.At = f.at
