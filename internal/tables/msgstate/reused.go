@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
@@ -13,6 +14,13 @@ import (
 const ReusedRisk = "A reused- row holds a payload that arrived with the ID of another message. " +
 	"It may be a duplicate, so its replay may repeat that message's effect, such as a charge. " +
 	"A dead message whose ID a different message has taken counts as such a row."
+
+// ReplayMayRepeatEffect reports whether a dead inbox message shares its ID with another message, so that its replay
+// may repeat that message's effect. A replay of all matching messages skips it, and only a replay by number runs it.
+// displaced is the result of [Reader.Displaced] for its row.
+func ReplayMayRepeatEffect(messageID string, displaced bool) bool {
+	return rowformat.IsReused(messageID) || displaced
+}
 
 // DisplacedRetry tells an operator why a displaced message in a retry queue cannot be canceled or rescheduled. The store
 // does that by ID, and would change the other message.
