@@ -146,22 +146,14 @@ func unexpandedVariableError(source, name, value string) error {
 
 // InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.
 func InvalidValue(source string, flag *pflag.Flag, err error) error {
-	form := "an integer"
-	value := flag.Value
-
-	// A Filter hides the type of the value that it wraps. That type is needed to recognize an Age, whose Type method
-	// returns "duration" like that of an ordinary duration.
-	if filter, isFilter := value.(*cli.Filter); isFilter {
-		value = filter.Value
+	var invalidDuration durationError
+	if errors.As(err, &invalidDuration) {
+		return cli.Usagef("%s is invalid: %w", source, invalidDuration)
 	}
 
-	_, isAge := value.(*Age)
-	switch kind := flag.Value.Type(); {
-	case isAge:
-		form = "a non-negative duration, such as 90m, 36h or 30d"
-	case kind == "duration":
-		form = "a duration, such as 500ms, 60s or 2h"
-	case kind == "bool":
+	form := "an integer"
+	switch {
+	case flag.Value.Type() == "bool":
 		form = "true or false"
 	case errors.Is(err, strconv.ErrRange):
 		form = "an integer with fewer digits"

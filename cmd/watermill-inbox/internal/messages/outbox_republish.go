@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -117,29 +116,18 @@ type publishedSince struct {
 	age      time.Duration // zero if --since is a time
 }
 
-// parse sets s.earliest or s.age from the value of --since. A time such as 2026-03-02T10:00:00Z has a colon, and an age
-// such as 90m has none.
+// parse sets s.earliest or s.age from the value of --since.
 func (s *publishedSince) parse(since string) error {
-	isTime := strings.Contains(since, ":")
-	if isTime {
-		start, err := parseTime("--since", since)
-		if err != nil {
-			return err
-		}
-		if start.After(time.Now()) {
-			return cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
-		}
-
-		s.earliest = start
-		return nil
+	start, err := parseTimeFlag("--since", since, timeutil.ParseSince)
+	if err != nil {
+		return err
+	}
+	if start.At.After(time.Now()) {
+		return cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
 	}
 
-	age, err := timeutil.ParseAge(since)
-	if err != nil || age <= 0 {
-		return cli.Usagef("--since must be a positive age such as 90m or 2d, or a time such as 2026-03-02T10:00:00Z")
-	}
-
-	s.age = age
+	s.earliest = start.At
+	s.age = -start.Offset
 	return nil
 }
 
