@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,9 +26,17 @@ func (f *DeadFilter) matches(consumer, topic, lastError string, at time.Time) bo
 		time.Since(at) >= f.Age
 }
 
-// ListDead behaves like [Store.ListDead].
+// requireSupportByMemory returns an error if the filter has a field that only a SQL store applies.
+func (f *DeadFilter) requireSupportByMemory() error {
+	if f.Tenant == "" {
+		return nil
+	}
+	return fmt.Errorf("inboxstore: DeadFilter.Tenant: %w in Memory; use a SQL store", errors.ErrUnsupported)
+}
+
+// ListDead behaves like [Store.ListDead], but does not support [DeadFilter.Tenant].
 func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), m.requireInit()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.requireSupportByMemory(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	return m.operator.listDead(filter), nil

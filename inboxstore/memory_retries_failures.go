@@ -257,7 +257,7 @@ func (rs *memoryRetries) extendGrace(consumer string, since time.Time) {
 
 // Failing behaves like [Store.Failing].
 func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), m.requireInit()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.requireSupportByMemory(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	return m.retries.failing(filter), nil

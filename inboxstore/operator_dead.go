@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -35,6 +36,10 @@ type DeadRow struct {
 // zero value matches all messages.
 type DeadFilter struct {
 	Consumer, Topic string
+	// Tenant selects the messages of this tenant. Letter case matters. [Store.Failing] and
+	// [Store.FailureGroups] reject it, because failure counts have no tenant. [Memory] returns
+	// [errors.ErrUnsupported] for it.
+	Tenant string
 	// Error selects messages whose last error contains this text.
 	Error string
 	// Group selects messages with similar errors. Set it to the Error field of a group that
@@ -68,6 +73,7 @@ func (f *DeadFilter) setDefaultsAndValidate() error {
 	texts := []struct{ field, value string }{
 		{field: "Consumer", value: f.Consumer},
 		{field: "Topic", value: f.Topic},
+		{field: "Tenant", value: f.Tenant},
 		{field: "Error", value: f.Error},
 		{field: "Group", value: f.Group},
 	}
@@ -87,6 +93,15 @@ func (f *DeadFilter) setDefaultsAndValidate() error {
 	return errors.Join(errs...)
 }
 
+// rejectTenant returns an error if the filter has a tenant, for the methods that read failure counts.
+func (f *DeadFilter) rejectTenant() error {
+	if f.Tenant == "" {
+		return nil
+	}
+	return errors.New("inboxstore: DeadFilter.Tenant must be empty, because failure counts have no tenant; " +
+		"use ListDead or ListWaiting for a tenant's messages")
+}
+
 // Values for the payload argument of listDead and listWaiting.
 const (
 	withPayload    = true
@@ -98,6 +113,7 @@ const (
 const (
 	anyConsumer = ""
 	anyTopic    = ""
+	anyTenant   = ""
 	anyError    = ""
 	anyAge      = 0
 	oneRow      = 1
@@ -151,7 +167,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 // listDead returns one page of dead messages, with their payloads if payload is set. The caller must have set the
 // filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
-	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
+	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant}
 	return sqlrun.AllInNewTx(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
 }
 
@@ -256,7 +272,7 @@ func replayPage(
 
 			for _, row := range rows {
 				f.After = row.Seq
-				if rowformat.IsReused(row.Envelope.Message.UUID) || displaced[row.Seq] {
+				if msgstate.ReplayMayRepeatEffect(row.Envelope.Message.UUID, displaced[row.Seq]) {
 					skipped++
 					continue
 				}

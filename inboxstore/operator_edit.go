@@ -140,7 +140,8 @@ func (s *sqlOperator) readDeadRecord(ctx context.Context, seq int64) (*record, e
 
 	// The statement returns the first listed dead row after seq - 1. That is another row, or none, if the message has
 	// been delivered again since its death. Only the row number, queue, message ID and metadata are scanned.
-	_, err := s.db.Row(ctx, "list_dead", []any{anyConsumer, anyTopic, anyError, anyAge, seq - 1, oneRow, withoutPayload},
+	args := []any{anyConsumer, anyTopic, anyError, anyAge, seq - 1, oneRow, withoutPayload, anyTenant}
+	_, err := s.db.Row(ctx, "list_dead", args,
 		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
 	if err != nil {
 		return nil, err

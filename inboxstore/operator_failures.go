@@ -29,9 +29,9 @@ type Failing struct {
 
 // Failing lists retrying messages, most recent failure first. Unlike [Store.ListWaiting], it
 // includes messages that are retried through the broker's redelivery. [DeadFilter.After] is
-// ignored.
+// ignored, and [DeadFilter.Tenant] must be empty.
 func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), s.Validate()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant(), s.Validate()); err != nil {
 		return nil, err
 	}
 	return s.operator.failing(ctx, filter)
@@ -99,9 +99,10 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 //
 // It examines the most recent [outboxstore.FailuresRead] dead messages and as many retrying
 // messages. If the filter has a consumer, topic or error text to search for, the limit is
-// [outboxstore.FailuresSearched] instead. The filter's After and Limit fields are ignored.
+// [outboxstore.FailuresSearched] instead. The filter's After and Limit fields are ignored, and its
+// Tenant must be empty.
 func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), s.Validate()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant(), s.Validate()); err != nil {
 		return found, err
 	}
 	return s.operator.failureGroups(ctx, filter)

@@ -87,7 +87,9 @@ const expiredLeaseErrorText = "given up after its lease had expired"
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	// The statement selects the pending and running rows of inbox_stored that are in a retry queue or have an error
 	// text. It omits the messages that another delivery has processed.
-	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
+	args := []any{
+		rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant,
+	}
 	found, err = sqlrun.AllInNewTx(ctx, s.db, "list_postponed", args, scanWaiting, uow.ReadOnly())
 	return found, wrap("list retrying messages", err)
 }

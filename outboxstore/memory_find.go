@@ -88,7 +88,7 @@ func (m *Memory) isBlocked(f inbox.Finding) bool {
 
 // FailureGroups groups dead and retrying messages by topic and error. See [Store.FailureGroups].
 func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failures, error) {
-	if err := filter.setDefaultsAndValidate(); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant()); err != nil {
 		return inbox.Failures{}, err
 	}
 

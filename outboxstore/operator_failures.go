@@ -26,7 +26,7 @@ const (
 
 // FailureGroups groups dead and retrying messages by topic and error. Errors that differ only in numbers, IDs and
 // e-mail addresses belong to the same group, unless their status codes differ. Only the Topic, Error, Group and Age
-// fields of filter are used.
+// fields of filter are used, and its Tenant must be empty.
 //
 // The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
 // due time instead, or the current time if that is earlier.
@@ -37,10 +37,20 @@ const (
 // To list, requeue or discard the other messages of a group, set [Filter.Topic] to the group's Topic
 // and [Filter.Group] to its Error.
 func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), s.Validate()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant(), s.Validate()); err != nil {
 		return found, err
 	}
 	return s.operator.failureGroups(ctx, filter)
+}
+
+// rejectTenant returns an error if f has a tenant. Failure groups cover all tenants, and a caller that asks for one
+// must not get the errors of the others.
+func (f Filter) rejectTenant() error {
+	if f.Tenant == "" {
+		return nil
+	}
+	return errors.New("outboxstore: Filter.Tenant must be empty, because failure groups cover all tenants; " +
+		"use List for a tenant's messages")
 }
 
 // failureGroups groups the failures of two kinds of rows: those that were rejected, and those with an uncounted error,

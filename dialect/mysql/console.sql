@@ -128,7 +128,7 @@ WHERE (e.ended OR (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE
 FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FROM ({1} ORDER BY at DESC, seq DESC LIMIT $8) AS l) AS g
 
 -- name: inbox_finished
-SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT NULL
+SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT NULL, COALESCE(o.tenant_id, '')
 {latest {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1 AND stripped = false}
     UNION ALL {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE $1 = 'processed' AND state = 'canceled' AND stripped = false}}
 {asked inbox_stored} AND (e.ended OR (LENGTH($2) = 0 OR o.consumer = $2) AND (o.state <> 'dead' OR
@@ -136,7 +136,7 @@ SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT 
 ORDER BY g.at DESC, g.seq DESC;
 
 -- name: outbox_finished
-SELECT g.seq, '', {shown}, g.at, NULL, o.erased_at IS NOT NULL
+SELECT g.seq, '', {shown}, g.at, NULL, o.erased_at IS NOT NULL, COALESCE(o.tenant_id, '')
 {latest {finished_before outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = $1}
     UNION ALL {finished_before outbox_messages FORCE INDEX (outbox_messages_finished) WHERE $1 = 'forwarded' AND state = 'canceled'}}
 {asked outbox_messages} AND (e.ended OR LENGTH($2) = 0)
@@ -175,7 +175,7 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT
        IF(o.state = 'accepted' AND o.rejections > 0
               AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id) IS NOT NULL,
           'recorded', COALESCE(o.state, '')),
-       COALESCE(o.rejections, 0), COALESCE(o.last_error, ''), g.at, o.lease_until, false
+       COALESCE(o.rejections, 0), COALESCE(o.last_error, ''), g.at, o.lease_until, false, COALESCE(o.tenant_id, '')
 {first_due inbox_stored}
 ORDER BY g.at, g.seq;
 
@@ -188,7 +188,7 @@ WITH found AS (
     SELECT o.seq, o.due_at FROM outbox_messages AS o FORCE INDEX (outbox_messages_time)
     WHERE o.state = $1 AND {wanted_of_outbox} ORDER BY o.due_at, o.seq LIMIT $8
 )
-SELECT g.seq, '', {shown}, g.at, o.lease_until, false
+SELECT g.seq, '', {shown}, g.at, o.lease_until, false, COALESCE(o.tenant_id, '')
 {first_due outbox_messages} AND (e.ended OR LENGTH($2) = 0)
 ORDER BY g.at, g.seq;
 
@@ -200,7 +200,7 @@ SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer D
 -- message ID, because InnoDB appends the primary key to every secondary index.
 -- name: inbox_failed
 SELECT COALESCE(o.seq, r.seq, 0), g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''),
-       g.at, COALESCE(o.due_at, r.due_at), false
+       g.at, COALESCE(o.due_at, r.due_at), false, COALESCE(o.tenant_id, r.tenant_id, '')
 FROM ({numbered_by_name} FROM (
           SELECT consumer, message_id, last_failed_at AS at FROM inbox_failures FORCE INDEX (inbox_failures_age)
           WHERE (last_failed_at < $5 OR last_failed_at = $5 AND (consumer < $6 OR consumer = $6 AND message_id < $7)) AND last_failed_at <= {now} - $4
@@ -217,9 +217,9 @@ ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
 -- name: inbox_handled
 SELECT 0, g.consumer, '', g.message_id, IF(e.ended, '', IF(o.state = 'canceled' OR r.state = 'canceled', 'canceled', 'handled')), 0, '',
-       g.at, NULL, COALESCE(o.erased_at, r.erased_at) IS NOT NULL
-FROM ({numbered_by_name} FROM (
-          SELECT consumer, message_id, recorded_at AS at FROM inbox_messages FORCE INDEX (inbox_messages_age)
+       g.at, NULL, COALESCE(o.erased_at, r.erased_at) IS NOT NULL, g.tenant_id
+FROM ({numbered_by_name}, tenant_id FROM (
+          SELECT consumer, message_id, tenant_id, recorded_at AS at FROM inbox_messages FORCE INDEX (inbox_messages_age)
           WHERE state = 'p' AND recorded_at > {now} - 86400000000 AND (recorded_at < $2 OR recorded_at = $2 AND (consumer < $3 OR consumer = $3 AND message_id < $4))
           ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT $5) AS l) AS g
 {and_end $5}

@@ -159,6 +159,7 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now}, TRUE, $10, $1
 --   $5  sequence number after which the page starts
 --   $6  maximum number of rows to return
 --   $7  whether to return payloads
+--   $8  tenant, or '' for any
 --
 -- It merges one page of each consumer. k.stop is the first row after that page, or NULL.
 -- name: list_dead
@@ -176,9 +177,10 @@ ORDER BY o.seq;
 o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $7 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.rejections, o.last_error, o.finished_at
 
--- Whether the dead row o matches the arguments $2 to $4 of list_dead, and has no inbox row.
+-- Whether the dead row o matches the arguments $2 to $4 and $8 of list_dead, and has no inbox row.
 -- part: dead_fits
 (LENGTH($2) = 0 OR o.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, o.last_error) > 0) AND o.finished_at <= {now} - $4
+  AND (LENGTH($8) = 0 OR o.tenant_id = $8)
   AND (SELECT {same_message o} FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id)) IS NOT TRUE
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.

@@ -183,6 +183,7 @@ DELETE o FROM {seqs @inbox_gone} {row inbox_stored} WHERE o.consumer = $1 AND o.
 --   $6  sequence number after which the page starts
 --   $7  maximum number of rows to return
 --   $8  whether to return payloads
+--   $9  tenant, or '' for any
 --
 -- It merges one page of each queue and state. k.stop is the first row after that page, or NULL.
 --   - If the $7 rows after $6 all match, they are the result, and no queue is searched.
@@ -221,7 +222,7 @@ ORDER BY o.seq;
 
 -- Whether list_postponed returns the unfinished row o, if it selects the row's consumer.
 -- part: retrying
-(LENGTH(o.last_error) >= 0 OR {is_retry_queue o.consumer})
+(LENGTH(o.last_error) >= 0 OR {is_retry_queue o.consumer}) AND (LENGTH($9) = 0 OR o.tenant_id = $9)
     AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0) AND ($5 = 0 OR {last_failure} <= {now} - $5)
     AND (SELECT IF({is_retry_queue o.consumer}, m.state IN ('p', 'a') AND {same_message o}, m.state = 'p')
          FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner o.consumer}, o.message_id)) IS NOT TRUE

@@ -35,7 +35,7 @@ FROM g LEFT JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 
 -- {1} is the condition for returning a time.
 -- part: progress
-o.rejections, COALESCE(o.last_error, ''), CASE WHEN {1} THEN COALESCE(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL
+o.rejections, COALESCE(o.last_error, ''), CASE WHEN {1} THEN COALESCE(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL, o.tenant_id
 
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,

@@ -93,31 +93,31 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
      ORDER BY finished_at DESC, seq DESC LIMIT $8::int)
 
 -- part: finished_columns
-seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
+seq, topic, message_id, state, rejections, last_error, finished_at, erased_at, tenant_id
 
 -- Lists processed or dead stored messages, newest first. The processed ones include the canceled ones,
 -- and omit stripped rows, which have no content to search. It omits a dead message whose duplicate has an
 -- inbox row, because that message was processed or accepted later.
 --
 -- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
--- finish time, lease expiry, and whether the message was erased.
+-- finish time, lease expiry, whether the message was erased, and its tenant.
 --
 -- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 minimum age in
 -- microseconds, $6 and $7 cursor (time and sequence number), $8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = $1::text AND NOT stripped}
+    {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = $1::text AND NOT stripped}
     UNION ALL
-    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE $1::text = 'processed' AND state = 'canceled' AND NOT stripped}
+    {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE $1::text = 'processed' AND state = 'canceled' AND NOT stripped}
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL
+       (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL, o.tenant_id
 FROM looked AS o
 WHERE ($2::text = '' OR o.consumer = $2::text) AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
   AND (o.state <> 'dead' OR NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0))
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
 -- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
@@ -155,16 +155,16 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
                  AND EXISTS (SELECT FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id OFFSET 0)
             THEN 'recorded' ELSE o.state END,
        o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint, false
+       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint, false, o.tenant_id
 FROM looked AS o
 WHERE ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL, false
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL, false, ''
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at, seq;
 
 -- part: open_columns
-s.seq, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until
+s.seq, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until, s.tenant_id
 
 -- The next $8 unclaimed rows, or up to 10,000 running rows, of those that the query {1} selects from
 -- the index inbox_stored_keyed or outbox_messages_keyed. These indexes lack the sequence number, so the
@@ -195,8 +195,8 @@ looked AS MATERIALIZED (
 -- processed ID is listed if a different message with that ID awaits a retry.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time. If the message is awaiting a retry in inbox_stored, its sequence number is returned, and its
--- due time instead of the lease expiry. Otherwise they are 0 and NULL.
+-- time. If the message is awaiting a retry in inbox_stored, its sequence number and tenant are returned,
+-- and its due time instead of the lease expiry. Otherwise they are 0, '' and NULL.
 --
 -- $1 consumer or '', $2 topic or '', $3 error substring or '', $4 minimum age in microseconds, $5
 -- to $7 cursor (time, consumer and message ID), $8 scan limit.
@@ -207,15 +207,15 @@ WITH rest AS NOT MATERIALIZED (
       AND (last_failed_at, consumer, message_id) < ('epoch'::timestamptz + $5::bigint * interval '1 microsecond', $6::text, $7::text)
       AND last_failed_at <= statement_timestamp() - $4::bigint * interval '1 microsecond'
 ), newest AS (SELECT last_failed_at FROM rest ORDER BY 1 DESC LIMIT $8::int), {looked last_failed_at}
-SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due, false
+SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due, false, coalesce(o.tenant_id, '')
 FROM looked AS f LEFT JOIN LATERAL (
-    SELECT s.seq, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
+    SELECT s.seq, s.tenant_id, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1) AS o ON true
 WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text) AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE
                     AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND NOT ({same_message r}) OFFSET 0) OFFSET 0)
 UNION ALL
-(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM last_failed_at) * 1000000)::bigint, NULL, false
+(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM last_failed_at) * 1000000)::bigint, NULL, false, ''
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
@@ -225,18 +225,18 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- Arguments: $1 consumer or '', $2 to $4 cursor (time, consumer and message ID), $5 scan limit.
 -- name: inbox_handled
 WITH rest AS NOT MATERIALIZED (
-    SELECT consumer, message_id, recorded_at FROM inbox_messages
+    SELECT consumer, message_id, recorded_at, tenant_id FROM inbox_messages
     WHERE state = 'p' AND recorded_at > statement_timestamp() - interval '24 hours' AND recorded_at <= 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
       AND (recorded_at, consumer, message_id) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3::text, $4::text)
 ), newest AS (SELECT recorded_at FROM rest ORDER BY 1 DESC LIMIT $5::int), {looked recorded_at}
 SELECT 0::bigint, h.consumer, '', h.message_id, CASE WHEN s.canceled THEN 'canceled' ELSE 'handled' END, 0, '',
-       (extract(epoch FROM h.recorded_at) * 1000000)::bigint AS at, NULL::bigint, coalesce(s.erased, false)
+       (extract(epoch FROM h.recorded_at) * 1000000)::bigint AS at, NULL::bigint, coalesce(s.erased, false), h.tenant_id
 FROM looked AS h CROSS JOIN LATERAL (
     SELECT bool_or(o.state = 'canceled') AS canceled, bool_or(o.erased_at IS NOT NULL) AS erased FROM inbox_stored AS o
     WHERE o.consumer IN (h.consumer, {retry_queue h.consumer}) AND o.message_id = h.message_id) AS s
 WHERE $1::text = '' OR h.consumer = $1::text
 UNION ALL
-(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint, NULL, false
+(SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint, NULL, false, ''
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $5::int - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
@@ -261,23 +261,23 @@ WITH looked AS MATERIALIZED (
     {finished_before SELECT {finished_columns} FROM outbox_messages WHERE $1::text = 'forwarded' AND state = 'canceled'}
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
-SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint, o.erased_at IS NOT NULL, o.tenant_id
 FROM looked AS o
 WHERE $2::text = '' AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
-        (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+        (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages
          WHERE $9::text <> '' AND $1::text = 'pending' AND state = 'pending' AND ordering_key IS NULL
            AND (due_at, seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() END), $7::bigint)
            AND due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
          ORDER BY due_at, seq LIMIT $8::int)
         UNION ALL
-        (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+        (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages
          WHERE $1::text = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
         {keyed_page SELECT {open_columns} FROM outbox_messages AS s WHERE s.state = $1::text AND {open_keyed s}}
@@ -287,11 +287,11 @@ WITH looked AS MATERIALIZED (
     ORDER BY o.due_at, o.seq LIMIT $8::int
 )
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint, false
+       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint, false, o.tenant_id
 FROM looked AS o
 WHERE $2::text = '' AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
 UNION ALL
-(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL, false
+(SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL, false, ''
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at, seq;
 

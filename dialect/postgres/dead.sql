@@ -149,6 +149,7 @@ SELECT consumer FROM {consumers_of inbox_stored} AS k;
 --   $5  sequence number after which the page starts
 --   $6  maximum number of rows to return
 --   $7  whether to return payloads
+--   $8  tenant, or '' for any
 -- name: list_dead
 {dead_page SELECT d.seq FROM (SELECT $1::text AS consumer WHERE $1::text <> ''
                               UNION ALL
@@ -171,7 +172,7 @@ ORDER BY o.seq
 -- part: dead_fits
 (o.seq > $5::bigint
   AND ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text)
-  AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
+  AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0) AND ($8::text = '' OR o.tenant_id = $8::text)
   AND o.finished_at <= now() - $4::bigint * interval '1 microsecond'
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o} OFFSET 0)) IS TRUE
 

@@ -203,6 +203,7 @@ DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
 --   $6  sequence number after which the page starts
 --   $7  maximum number of rows to return
 --   $8  whether to return payloads
+--   $9  tenant, or '' for any
 -- name: list_postponed
 {waiting_page SELECT d.seq FROM (SELECT unnest(ARRAY[$2::text, $2::text || $1::text]) AS consumer WHERE $2::text <> ''
                                  UNION ALL
@@ -225,7 +226,7 @@ ORDER BY o.seq
 (SELECT f.last_failed_at FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
 
 -- part: waiting_fits
-(($2::text = '' OR {owner o.consumer} = $2::text)
+(($2::text = '' OR {owner o.consumer} = $2::text) AND ($9::text = '' OR o.tenant_id = $9::text)
   AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
   AND ($5::bigint = 0 OR {last_failed} <= now() - $5::bigint * interval '1 microsecond')
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id

@@ -31,7 +31,7 @@ SELECT g.seq, '', {contents}
 -- part: progress
 o.rejections, coalesce(o.last_error, ''),
        CASE WHEN {1} THEN (extract(epoch FROM least(greatest(coalesce(o.finished_at, o.due_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint END,
-       NULL::bigint, o.erased_at IS NOT NULL
+       NULL::bigint, o.erased_at IS NOT NULL, o.tenant_id
 
 -- Lists the stored messages in any state, highest number first. It returns the columns of
 -- inbox_finished in console.sql, with the due time for an unfinished message, and no time for a stripped

@@ -30,11 +30,11 @@ SELECT o.seq FROM outbox_messages AS o
 WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (SELECT e.seq {outbox_head}) < o.seq;
 
 -- Columns: sequence number, queue name, topic, message ID, state, number of failed deliveries, last
--- error, due time and current time.
+-- error, due time, current time and tenant.
 -- part: select_stored
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.tenant_id
 
 -- Returns one page of the stored inbox messages, in any state.
 --

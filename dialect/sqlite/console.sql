@@ -73,30 +73,30 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
     {1} AND finished_at < min(?6, {now} - ?5 + 1)
 
 -- part: finished_columns
-seq, topic, message_id, state, rejections, last_error, finished_at, erased_at
+seq, topic, message_id, state, rejections, last_error, finished_at, erased_at, tenant_id
 
 -- Lists processed or dead stored messages, newest first. The processed ones include the canceled ones,
 -- and omit stripped rows, which have no content to search. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
 -- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
--- finish time, lease expiry, and whether the message was erased.
+-- finish time, lease expiry, whether the message was erased, and its tenant.
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 minimum age in
 -- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
+    {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
     UNION ALL
-    {finished_before SELECT consumer, tenant_id, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE ?1 = 'processed' AND state = 'canceled' AND stripped = 0}
+    {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE ?1 = 'processed' AND state = 'canceled' AND stripped = 0}
     ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL, o.tenant_id
 FROM looked AS o
 WHERE (?2 = '' OR o.consumer = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
   AND (o.state <> 'dead' OR NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o}))
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
 
 -- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
@@ -112,7 +112,7 @@ ORDER BY at DESC, seq DESC;
 -- limit, ?9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
 WITH RECURSIVE {queues}, looked AS MATERIALIZED (
-    SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until
+    SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until, o.tenant_id
     FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
         SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
          WHERE s.consumer = k.name AND ?1 = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
@@ -134,11 +134,11 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state = 'accepted' AND o.rejections > 0
                  AND EXISTS (SELECT 1 FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
             THEN 'recorded' ELSE o.state END,
-       o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until, false
+       o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until, false, o.tenant_id
 FROM looked AS o
 WHERE (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false, '' FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
 -- The rows s after the cursor that have an ordering key, in the order of inbox_open and outbox_open.
@@ -149,8 +149,8 @@ s.state = ?1 AND {has_key s} AND s.due_at >= iif(?5 AND ?1 <> 'leased', max(?6, 
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time. If the message is awaiting a retry in inbox_stored, its sequence number is returned, and its
--- due time instead of the lease expiry. Otherwise they are 0 and NULL.
+-- time. If the message is awaiting a retry in inbox_stored, its sequence number and tenant are returned,
+-- and its due time instead of the lease expiry. Otherwise they are 0, '' and NULL.
 --
 -- ?1 consumer or '', ?2 topic or '', ?3 error substring or '', ?4 minimum age in microseconds, ?5
 -- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
@@ -163,7 +163,7 @@ WITH looked AS MATERIALIZED (
       AND (+last_failed_at, consumer, message_id) < (?5, ?6, ?7)
     ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT ?8
 )
-SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at, false
+SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at, false, coalesce(o.tenant_id, '')
 FROM looked AS f LEFT JOIN inbox_stored AS o ON {seq o} = (
     SELECT s.seq FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1)
@@ -171,7 +171,7 @@ WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p'
                     AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND NOT ({same_message r})))
 UNION ALL
-SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NULL, false
+SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NULL, false, ''
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
@@ -181,19 +181,19 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- Arguments: ?1 consumer or '', ?2 to ?4 cursor (time, consumer and message ID), ?5 scan limit.
 -- name: inbox_handled
 WITH looked AS MATERIALIZED (
-    SELECT consumer, message_id, recorded_at FROM inbox_messages {sorted}
+    SELECT consumer, message_id, recorded_at, tenant_id FROM inbox_messages {sorted}
     WHERE state = 'p' AND recorded_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) - 86400000000 AND recorded_at <= ?2
       AND (recorded_at, consumer, message_id) < (?2, ?3, ?4)
     ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT ?5
 )
 SELECT 0, h.consumer AS consumer, '', h.message_id AS message_id, iif('canceled' IN (o.state, r.state), 'canceled', 'handled'), 0, '',
-       h.recorded_at AS at, NULL, coalesce(o.erased_at, r.erased_at) IS NOT NULL
+       h.recorded_at AS at, NULL, coalesce(o.erased_at, r.erased_at) IS NOT NULL, h.tenant_id
 FROM looked AS h
 LEFT JOIN inbox_stored AS o ON {seq o} = (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = h.consumer AND s.message_id = h.message_id)
 LEFT JOIN inbox_stored AS r ON {seq r} = (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = {retry_queue h.consumer} AND s.message_id = h.message_id)
 WHERE ?1 = '' OR h.consumer = ?1
 UNION ALL
-SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL, false
+SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL, false, ''
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?5 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
@@ -218,37 +218,37 @@ WITH looked AS MATERIALIZED (
     {finished_before SELECT {finished_columns} FROM outbox_messages WHERE ?1 = 'forwarded' AND state = 'canceled'}
     ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
-SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL, o.erased_at IS NOT NULL, o.tenant_id
 FROM looked AS o
 WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages
          WHERE ?9 <> '' AND ?1 = 'pending' AND state = 'pending' AND ordering_key IS NULL
            AND (due_at, seq) > (max(?6, CASE WHEN ?5 THEN CAST(unixepoch('subsec') * 1000000 AS INTEGER) ELSE ?6 END), ?7)
            AND due_at <= CASE WHEN ?5 THEN 9223372036854775807 ELSE CAST(unixepoch('subsec') * 1000000 AS INTEGER) END
          ORDER BY due_at, seq LIMIT ?8)
         UNION ALL
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages AS s
          WHERE {by_index s} AND ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages AS s
          WHERE {keyed_page} LIMIT ?8)
     ) AS o
     WHERE o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
     ORDER BY o.due_at, o.seq LIMIT ?8
 )
-SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until, false
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until, false, o.tenant_id
 FROM looked AS o
 WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
-SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false, '' FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
 -- name: outbox_row

@@ -139,6 +139,7 @@ SELECT name FROM queues WHERE name IS NOT NULL;
 --   ?5  sequence number after which the page starts
 --   ?6  maximum number of rows to return
 --   ?7  whether to return payloads
+--   ?8  tenant, or '' for any
 --
 -- It merges one page of each consumer.
 -- name: list_dead
@@ -157,6 +158,7 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 
 -- part: dead_page
 o.state = 'dead' AND o.seq > ?5 AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0) AND o.finished_at <= {now} - ?4
+  AND (?8 = '' OR o.tenant_id = ?8)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o})
 ORDER BY o.seq LIMIT ?6
 

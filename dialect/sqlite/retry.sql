@@ -187,6 +187,7 @@ DELETE FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 --   ?6  sequence number after which the page starts
 --   ?7  maximum number of rows to return
 --   ?8  whether to return payloads
+--   ?9  tenant, or '' for any
 --
 -- It merges one page of each queue and state.
 -- name: list_postponed
@@ -211,6 +212,7 @@ o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_
 
 -- part: waiting_page
 o.seq > ?6 AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0) AND (?5 = 0 OR {last_failed} <= {now} - ?5)
+  AND (?9 = '' OR o.tenant_id = ?9)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
                     AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer) AND (o.own = o.consumer OR {same_message o}))
 ORDER BY o.seq LIMIT ?7

@@ -27,7 +27,7 @@ FROM g LEFT JOIN outbox_messages AS o ON {seq o} = g.seq;
 
 -- {1} is the condition for returning a time.
 -- part: progress
-o.rejections, coalesce(o.last_error, ''), CASE WHEN {1} THEN coalesce(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL
+o.rejections, coalesce(o.last_error, ''), CASE WHEN {1} THEN coalesce(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL, o.tenant_id
 
 -- name: inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,

@@ -30,10 +30,10 @@ SELECT o.seq FROM outbox_messages AS o
 WHERE {listed ?1} AND (SELECT e.seq {outbox_head}) < o.seq;
 
 -- Columns: sequence number, queue name, topic, message ID, state, number of failed deliveries, last
--- error, due time and current time.
+-- error, due time, current time and tenant.
 -- part: select_stored
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       o.due_at, {now}
+       o.due_at, {now}, o.tenant_id
 
 -- Returns one page of the stored inbox messages, in any state.
 --

@@ -196,9 +196,14 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 	require.Equal(t, 2, g.Dead)
 	require.Equal(t, 2, g.Failing)
 
-	t.Run("the tenant and the ordering key are ignored", func(t *testing.T) {
-		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other", OrderingKey: "other"})
+	t.Run("the ordering key is ignored", func(t *testing.T) {
+		found, err := store.FailureGroups(t.Context(), outboxstore.Filter{OrderingKey: "other"})
 		require.Len(t, summarizeGroups(t, found, err), 1)
+	})
+
+	t.Run("a tenant is rejected", func(t *testing.T) {
+		_, err := store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other"})
+		require.ErrorContains(t, err, "Filter.Tenant must be empty")
 	})
 
 	t.Run("messages are listed by group", func(t *testing.T) {

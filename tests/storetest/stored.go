@@ -131,6 +131,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B7_PageOfExpiredLeasesIsGivenUp", run: pageOfExpiredLeasesIsGivenUp, omit: !h.Features.SQL},
 		{name: "B7_GivenUpMessagesGetTheirOwnErrors", run: givenUpMessagesGetTheirOwnErrors, omit: !h.Features.SQL},
 		{name: "B7_GivenUpHolderChangesNothing", run: givenUpHolderChangesNothing, omit: !h.Features.SQL},
+		{name: "B7_FindReportsADeletedInboxRow", run: findReportsADeletedInboxRow, omit: !h.Features.SQL},
 		{name: "B7_OrderedMessageIsGivenUp", run: orderedMessageIsGivenUp, omit: !h.Features.SQL},
 		{
 			name: "B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp",
@@ -147,6 +148,7 @@ func Stored(t *testing.T, h StoredHarness) {
 
 	t.Run("B1_KnownIDs", func(t *testing.T) { knownIDsOfAccept(t, h) })
 	t.Run("B6_SharedID", func(t *testing.T) { failedIdentity(t, h) })
+	t.Run("B7_TenantFilter", func(t *testing.T) { tenantFilter(t, h) })
 
 	if h.Impatient != nil {
 		t.Run("B1_WaitForAnOpenAcceptIsBounded", func(t *testing.T) {

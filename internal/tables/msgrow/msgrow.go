@@ -18,6 +18,7 @@ type Row struct {
 	At                             time.Time // when the message finished, is due, or last failed
 	Until                          time.Time // the lease expiry; for a failure record, the due time of the retry
 	Erased                         bool
+	Tenant                         string // empty for a failure record without a stored message, whose tenant is not recorded
 }
 
 // Canceled reports whether the message was canceled.
@@ -29,7 +30,9 @@ func Scan(scan sqlrun.Scan) (Row, error) { return scanRow(scan) }
 // scanRow reads the columns of a [Row], and any further columns into more.
 func scanRow(scan sqlrun.Scan, more ...any) (r Row, err error) {
 	var at, until storage.Time
-	dest := []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, &at, &until, &r.Erased}
+	dest := []any{
+		&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, &at, &until, &r.Erased, &r.Tenant,
+	}
 	err = scan(append(dest, more...)...)
 
 	r.At = at.UTC()
@@ -39,17 +42,17 @@ func scanRow(scan sqlrun.Scan, more ...any) (r Row, err error) {
 
 // Details holds the columns of a stored message that lists omit.
 type Details struct {
-	Tenant, IdempotencyKey, OrderingKey, ContentType, Source, Owner string
-	Metadata                                                        string // JSON
-	OccurredAt, FinishedAt                                          time.Time
-	Size                                                            int64
-	Payload                                                         []byte
+	IdempotencyKey, OrderingKey, ContentType, Source, Owner string
+	Metadata                                                string // JSON
+	OccurredAt, FinishedAt                                  time.Time
+	Size                                                    int64
+	Payload                                                 []byte
 }
 
 // ScanDetails reads the row of inbox_row or outbox_row.
 func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 	var occurred, finished storage.Time
-	r, err = scanRow(scan, &d.Tenant, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,
+	r, err = scanRow(scan, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,
 		&d.Metadata, &occurred, &finished, &d.Size, &d.Payload)
 
 	d.OccurredAt = occurred.UTC()

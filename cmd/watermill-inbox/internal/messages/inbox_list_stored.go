@@ -220,7 +220,7 @@ func (l storedList) candidateNumbers(ctx context.Context, statements *sqlrun.Run
 func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time
-	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
+	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now, &f.Tenant)
 
 	f.State = msgstate.FromColumn(state)
 
