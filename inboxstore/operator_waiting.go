@@ -210,38 +210,31 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 // possible. After a lock timeout or repeated deadlocks, it divides the page, so that a locked message
 // does not affect the others.
 func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (consumers []string, _ error) {
-	// rest holds the rows that need a transaction each. Those are the rows that giveUpMany could not decide, or the
-	// whole page if it has one row. Dividing a page thus ends at single rows.
-	rest := page
-	if s.retries.transitions.usesBulk(len(page)) {
-		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
-			consumers, rest, err = s.retries.transitions.giveUpMany(ctx, page, escape)
-			return err
-		})
+	var rest []int64
+	err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+		consumers, rest, err = s.retries.transitions.giveUp(ctx, page, escape)
+		return err
+	})
 
-		class := s.db.Work().Class(err)
-		if class == dialect.LockTimeout || class == dialect.Retryable {
-			return s.giveUpParts(ctx, page)
-		}
-		if err != nil {
-			return nil, err
-		}
+	class := s.db.Work().Class(err)
+	isLocked := class == dialect.LockTimeout
+	if len(page) > 1 && (isLocked || class == dialect.Retryable) {
+		return s.giveUpParts(ctx, page)
+	}
+	if len(page) == 1 && (isLocked || errors.Is(err, inbox.ErrInFlight)) {
+		return nil, nil // the message is locked, or another delivery is running or has taken effect
+	}
+	if err != nil {
+		return nil, err
 	}
 
+	// Each of these rows needs a transaction of its own.
 	for _, seq := range rest {
-		var consumer string
-		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
-			consumer, err = s.retries.transitions.giveUp(ctx, seq, escape)
-			return err
-		})
-		if errors.Is(err, inbox.ErrInFlight) || s.db.Work().Class(err) == dialect.LockTimeout {
-			continue // the message is running or locked, or is no longer retrying
-		}
+		more, err := s.giveUpPage(ctx, []int64{seq})
 		if err != nil {
 			return consumers, err
 		}
-
-		consumers = append(consumers, consumer)
+		consumers = append(consumers, more...)
 	}
 
 	return consumers, nil

@@ -11,18 +11,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// This file implements replay and giveUp of retries_transitions.go for a page of messages, with the
-// statements of bulk.sql. A page takes the same locks as its messages would individually, and has the
-// same result as changing them in order of their row numbers. An intake's inbox rows are changed one at a time.
+// This file implements the transitions replay and giveUp, with the statements of bulk.sql. Both take a page of messages,
+// and a single message is a page of one. A page has the same result as changing its messages one by one, in order of
+// their row numbers. An intake's inbox rows are changed one at a time.
 //
 // Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
 // broker's message in the retry queue, which has none. In statement names, "begin" inserts inbox rows, "unstage"
 // deletes them, and "forget" deletes failure counts.
-
-// usesBulk reports whether n messages are changed with the statements of bulk.sql.
-func (s *transitions) usesBulk(n int) bool {
-	return n > 1
-}
 
 // recordJSON is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
 // from the row, because JSON cannot hold invalid UTF-8, which another program may have stored.
@@ -78,6 +73,9 @@ func (s *transitions) eachRecord(
 
 // lockPage locks the stored rows with the given numbers, except those with an unexpired lease. It returns the rows
 // for which keep is true, in order of their numbers.
+//
+// The wait for a lock is limited, because a hung handler lets its lease expire while its open transaction keeps the row
+// locked indefinitely.
 func (s *transitions) lockPage(
 	ctx context.Context,
 	seqs []int64,
@@ -180,10 +178,12 @@ func (set identitySet) hasAny(ids ...identity) bool {
 	return slices.ContainsFunc(ids, func(id identity) bool { return set[id] })
 }
 
-// replayMany makes the dead messages among seqs pending again, deletes their failure counts, and returns the consumer
-// of each replayed row. A message stays dead if it would be a duplicate. Unlike replayEach, it uses a fixed number of
-// statements, except for intakes, taken IDs and the rows that it must try again.
-func (s *transitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
+// replay makes the dead messages among seqs pending again, deletes their failure counts, and returns the consumer of
+// each replayed row. A broker's message moves to the retry queue, and any other message is accepted again. A message
+// stays dead if it would be a duplicate.
+//
+// It uses a fixed number of statements, except for intakes, taken IDs and the rows that it must try again.
+func (s *transitions) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
 	if err != nil {
 		return nil, err
@@ -237,8 +237,13 @@ func (s *transitions) replayMany(ctx context.Context, seqs []int64) (consumers [
 		return nil, err
 	}
 
-	// Some rows have stayed dead, for example after a race, so their duplicates can be replayed instead.
-	more, err := s.replayEach(ctx, duplicates)
+	if len(duplicates) == 0 {
+		return consumers, nil
+	}
+
+	// Some rows have stayed dead, for example after a race, so their duplicates can be replayed instead. The recursion
+	// ends, because each round leaves out the rows that it has chosen.
+	more, err := s.replay(ctx, duplicates)
 	return append(consumers, more...), err
 }
 
@@ -290,10 +295,13 @@ func (s *transitions) chooseReplays(
 	return chosen, accepted, duplicates, nil
 }
 
-// giveUpMany marks the messages among seqs as dead that giveUp accepts. Unlike giveUp, it uses a fixed number of
-// statements, except for intakes and large metadata. It returns the consumer of each changed row. rest holds the
-// numbers of the rows that it could not decide, which the caller must pass to giveUp after this transaction.
-func (s *transitions) giveUpMany(
+// giveUp marks the messages among seqs as dead that [record.canGiveUp] accepts, deletes their failure counts, and
+// returns the consumer of each changed row. It uses a fixed number of statements, except for intakes and large metadata.
+//
+// A row whose ID or idempotency key is also in use elsewhere needs a comparison, which can end in a rollback. rest holds
+// the numbers of such rows, and the caller must pass each to giveUp again, alone and in a new transaction. For a page
+// of one, rest is empty, and the error is [inbox.ErrInFlight] if another delivery is running or has taken effect.
+func (s *transitions) giveUp(
 	ctx context.Context,
 	seqs []int64,
 	escape escapeFunc,
@@ -354,6 +362,14 @@ func (s *transitions) giveUpMany(
 		}
 	}
 
+	if len(seqs) == 1 && len(rest) == 1 {
+		r := records[0]
+		if err := s.giveUpAfterComparing(ctx, r, escape); err != nil {
+			return nil, nil, err
+		}
+		return []string{r.key.Consumer}, nil, nil
+	}
+
 	// A dead message has no inbox row. Delete those of the accepted messages, and those inserted for the check.
 	if err := s.execRecords(ctx, "unstage_records", recordsJSON(slices.Concat(accepted, inserted))); err != nil {
 		return nil, nil, err
@@ -375,6 +391,19 @@ func (s *transitions) giveUpMany(
 
 	slices.Sort(rest)
 	return consumers, rest, nil
+}
+
+// giveUpAfterComparing marks a locked row as dead whose ID or idempotency key is also in use elsewhere, and deletes its
+// failure count. The other row can be a duplicate or a different message; see [transitions.markDeadOrReused].
+func (s *transitions) giveUpAfterComparing(ctx context.Context, r *record, escape escapeFunc) error {
+	// A message that has only waited, or whose first lease has expired, has no error of its own.
+	r.lastError.String = cmp.Or(r.lastError.String, r.giveUpErrorText())
+	if err := s.markDeadOrReused(ctx, r, escape); err != nil {
+		return err
+	}
+
+	_, err := s.db.Exec(ctx, stmtDeleteFailureCount, r.key.Consumer, r.key.MessageID)
+	return err
 }
 
 // insertInboxRows inserts the inbox rows of records with distinct message IDs, as lockUnhandled does.

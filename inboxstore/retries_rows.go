@@ -170,50 +170,6 @@ func (s *storedRows) postponeAgain(
 		claim.lease.Seq, claim.lease.Receipt, escape(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
-// replayAccepted replays dead messages as accepted messages. A message stays dead if another inbox
-// row now holds its ID or idempotency key. consumers has the consumer of each message that was replayed.
-func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consumers []string, err error) {
-	if len(seqs) == 0 {
-		return nil, nil
-	}
-
-	// Each message gets an inbox row, unless that conflicts with another row. For the messages that got
-	// one, replay_failures deletes the failure count, and replay moves the row to the end of its queue.
-	list := seqList(seqs...)
-	if _, err := s.db.Exec(ctx, stmtInsertReplayedInboxRows, list, lockTimeout(s.dedup.lockWait)); err != nil {
-		return nil, err
-	}
-
-	if _, err := s.db.Exec(ctx, "replay_failures", list); err != nil {
-		return nil, err
-	}
-
-	return queryConsumers(ctx, s.db, "replay", list)
-}
-
-// replayFromIntake is like replayAccepted for the locked row of a message from an intake. It first inserts the intake's
-// inbox row again, and leaves the message dead if it cannot. If the replay itself leaves the message dead, that inbox
-// row is deleted again.
-func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued bool, err error) {
-	restored, err := s.intakes.restoreInboxRow(ctx, r.origin.Intake)
-	if err != nil {
-		return false, err
-	}
-	if !restored {
-		return false, nil
-	}
-
-	consumers, err := s.replayAccepted(ctx, r.seq)
-	if err != nil {
-		return false, err
-	}
-	if len(consumers) > 0 {
-		return true, nil
-	}
-
-	return false, s.deleteIntakeRowsOfDead(ctx, r)
-}
-
 // deleteIntakeRowsOfDead deletes the intake's inbox row, which [sqlIntakes.restoreInboxRow] has inserted, for each
 // record that a replay has left dead.
 func (s *storedRows) deleteIntakeRowsOfDead(ctx context.Context, records ...*record) error {

@@ -189,7 +189,7 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 --
 -- Arguments: $1 JSON array of sequence numbers, $2 lock wait timeout (ignored).
 --
--- The dead rows stay locked for the replay statement, which follows in the same transaction. If
+-- The dead rows stay locked for requeue_records, which follows in the same transaction. If
 -- several of the messages share an idempotency key, only one gets a row. The rows are inserted in
 -- the same order as in begin_batch, to avoid deadlocks.
 -- name: replay_ledger
@@ -209,33 +209,6 @@ SELECT x.consumer, x.id, x.tenant, x.k, x.state, x.owner, x.digest FROM (
     SELECT o.consumer, {key_of o}, '', NULL, 'k', o.message_id, NULL FROM {seqs @inbox_new} {row inbox_stored} WHERE o.idempotency_key IS NOT NULL) AS x
 ORDER BY x.state = 'k', x.consumer, x.id
 ON DUPLICATE REPEAT;
-
--- Deletes the failure records of dead messages that are being replayed, so that they start with a
--- full retry budget. It affects only messages that have an inbox row in state 'a' (accepted). The
--- preceding statement, replay_ledger, inserts that row unless the message is a duplicate.
---
--- Arguments: $1 JSON array of sequence numbers.
--- name: replay_failures
-DELETE f FROM {seqs $1} {row inbox_stored}
-STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
-STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = o.consumer AND f.message_id = o.message_id
-WHERE o.state = 'dead' AND m.state = 'a';
-
--- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
--- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
--- message without such a row stays dead. Each replayed message is due immediately, with its attempt
--- counts reset. It gets a new sequence number, so it is delivered after the other messages with its
--- ordering key.
---
--- Arguments: $1 JSON array of sequence numbers.
--- name: replay
-{number};
-UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row inbox_stored}
-        STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
-        WHERE o.state = 'dead' AND NOT {superseded}) AS g
-{row inbox_stored}
-SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL, o.must_run = TRUE;
-SELECT consumer FROM inbox_stored WHERE {numbered};
 
 -- Deletes dead messages and returns the consumer of each.
 --

@@ -80,19 +80,6 @@ WHERE consumer = $1 AND message_id = $2 AND NOT must_run AND (LENGTH($3) = 0 OR 
   AND ($4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1} AND f.message_id = $2));
 UPDATE inbox_stored SET must_run = TRUE WHERE seq = @inbox_held;
 
--- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
--- counts reset. Nothing changes if that queue already has a row with the message ID. The caller
--- runs lock_record first.
---
--- Arguments: $1 queue name, $2 message ID, $3 sequence number.
--- name: requeue_record
-{alone};
-SELECT COUNT(*) INTO @inbox_found FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
-{number};
-UPDATE inbox_stored AS o
-SET o.seq = {first}, o.consumer = $1, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL, o.must_run = TRUE
-WHERE o.seq = $3 AND @inbox_found = 0;
-
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.

@@ -1,5 +1,5 @@
--- Statements that replay or give up a page of stored messages, for PostgreSQL. Each does for several
--- rows what the statement in its comment does for one. See inboxstore/retries_bulk.go.
+-- Statements that replay or give up a page of stored messages, for PostgreSQL. Most do for several
+-- rows what the statement in their comment does for one. See inboxstore/retries_bulk.go.
 
 -- Expands $1, a JSON array of objects, into the table g. Each statement documents its fields.
 -- part: records
@@ -73,11 +73,19 @@ SET consumer = found.consumer, state = 'dead', metadata = coalesce(found.metadat
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 FROM found WHERE d.ctid = found.location AND d.tableoid = found.part;
 
--- Like requeue_record for a message from a broker, and like replay for an accepted message. The rows
--- get new sequence numbers in the given order. Returns the new number and the queue of each changed
--- row.
+-- Makes dead messages pending again and due immediately, with their attempt counts reset. The rows get
+-- new sequence numbers in the given order, so each is delivered after the other messages with its
+-- ordering key. Returns the new number and the queue of each changed row.
+--
+-- A message from a broker moves to the retry queue, unless that queue has a row with its ID. Any other
+-- message needs the inbox row in state 'a' (accepted) that replay_ledger in dead.sql has inserted.
+--
+-- It sets must_run, because an earlier release that still runs after the migration leaves that unset
+-- in its dead rows.
 --
 -- Arguments: $1 JSON array of {seq, broker}, in sequence order. broker is 1 or 0.
+--
+-- The UPDATE finds rows by physical location. The locks of lock_records keep these locations valid.
 -- name: requeue_records
 WITH numbered AS MATERIALIZED (
     SELECT d.*, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass) AS number

@@ -182,7 +182,7 @@ ORDER BY o.seq
 --
 -- Arguments: $1 JSON array of sequence numbers, $2 lock wait timeout, such as '5000ms'.
 --
--- The dead rows stay locked for the replay statement, which follows in the same transaction.
+-- The dead rows stay locked for requeue_records, which follows in the same transaction.
 -- name: replay_ledger
 WITH bound AS MATERIALIZED (
     SELECT {limit_lock_wait $2}
@@ -195,42 +195,6 @@ INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_
 SELECT 'a', consumer, message_id, tenant_id, idempotency_key, digest FROM dead
 ORDER BY consumer, message_id
 ON CONFLICT DO NOTHING;
-
--- Deletes the failure records of dead messages that are being replayed, so that they start with a
--- full retry budget. It affects only messages that have an inbox row in state 'a' (accepted). The
--- preceding statement, replay_ledger, inserts that row unless the message is a duplicate.
---
--- Arguments: $1 JSON array of sequence numbers.
--- name: replay_failures
-WITH g AS MATERIALIZED (SELECT o.consumer, o.message_id FROM {replayed})
-DELETE FROM inbox_failures AS f USING g WHERE f.consumer = ANY (ARRAY[g.consumer]) AND f.message_id = g.message_id;
-
--- The given dead rows o that have an inbox row in state 'a'.
--- part: replayed
-inbox_stored AS o
-WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
-  AND EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a' OFFSET 0)
-
--- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
--- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
--- message without such a row stays dead. Each replayed message is due immediately, with its attempt
--- counts reset. It gets a new sequence number, so it is delivered after the other messages with its
--- ordering key.
---
--- Arguments: $1 JSON array of sequence numbers.
---
--- The UPDATE finds rows by physical location, as requeue in outbox.sql does. The locks that
--- replay_ledger holds keep these locations valid.
--- name: replay
-WITH numbered AS MATERIALIZED (
-    SELECT d.part, d.place, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass) AS number
-    FROM (SELECT o.tableoid AS part, o.ctid AS place FROM {replayed} ORDER BY o.seq) AS d
-)
-UPDATE inbox_stored AS o
-SET seq = n.number, state = 'accepted', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL, must_run = true
-FROM numbered AS n
-WHERE o.ctid = n.place AND o.tableoid = n.part
-RETURNING o.consumer;
 
 -- Deletes dead messages and returns the consumer of each.
 --

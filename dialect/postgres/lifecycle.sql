@@ -91,20 +91,6 @@ UPDATE inbox_stored SET must_run = true
 WHERE consumer = $1::text AND message_id = $2::text AND NOT must_run AND ($3::text = '' OR lease_token = $3::text)
   AND ($4::boolean OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1::text} AND f.message_id = $2::text));
 
--- Moves a dead message to the end of the queue $1 and makes it due immediately, with its attempt
--- counts reset. Nothing changes if that queue already has a row with the message ID. The caller
--- runs lock_record first.
---
--- Like the other replays, it sets must_run, because an earlier release that still runs after the
--- migration leaves that unset in its dead rows.
---
--- Arguments: $1 queue name, $2 message ID, $3 sequence number.
--- name: requeue_record
-UPDATE inbox_stored
-SET seq = nextval(pg_get_serial_sequence('inbox_stored', 'seq')::regclass), consumer = $1::text, state = 'accepted',
-    due_at = now(), attempt = 0, rejections = 0, finished_at = NULL, must_run = true
-WHERE seq = $3::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS r WHERE r.consumer = $1::text AND r.message_id = $2::text);
-
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.

@@ -176,36 +176,6 @@ WHERE {listed ?1} AND ?2 IS NOT NULL AND o.state = 'dead'
 ORDER BY +o.consumer, +o.message_id
 ON CONFLICT DO NOTHING;
 
--- Deletes the failure records of dead messages that are being replayed, so that they start with a
--- full retry budget. It affects only messages that have an inbox row in state 'a' (accepted). The
--- preceding statement, replay_ledger, inserts that row unless the message is a duplicate.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: replay_failures
-DELETE FROM inbox_failures
-WHERE rowid IN (
-    SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = o.consumer AND f.message_id = o.message_id) FROM inbox_stored AS o
-    CROSS JOIN inbox_messages AS m ON m.consumer = o.consumer AND {selective m.message_id = o.message_id} AND m.state = 'a'
-    WHERE {listed ?1} AND o.state = 'dead');
-
--- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
--- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
--- message without such a row stays dead. Each replayed message is due immediately, with its attempt
--- counts reset. It gets a new sequence number, so it is delivered after the other messages with its
--- ordering key.
---
--- Arguments: ?1 JSON array of sequence numbers.
--- name: replay
-UPDATE inbox_stored AS o
-SET seq = d.number, state = 'accepted', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), attempt = 0, rejections = 0,
-    finished_at = NULL, must_run = 1
-FROM (SELECT s.seq AS old, (SELECT max(seq) FROM inbox_stored) + row_number() OVER (ORDER BY s.seq) AS number
-      FROM inbox_stored AS s
-      CROSS JOIN inbox_messages AS m ON m.consumer = s.consumer AND {selective m.message_id = s.message_id} AND m.state = 'a'
-      WHERE {seq s} IN (SELECT value FROM json_each(?1)) AND s.state = 'dead') AS d
-WHERE {seq o} = d.old
-RETURNING consumer;
-
 -- Deletes dead messages and returns the consumer of each.
 --
 -- Arguments: ?1 JSON array of sequence numbers.

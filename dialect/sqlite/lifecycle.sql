@@ -75,16 +75,6 @@ UPDATE inbox_stored SET must_run = 1
 WHERE consumer = ?1 AND message_id = ?2 AND NOT must_run AND (?3 = '' OR lease_token = ?3)
   AND (?4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner ?1} AND f.message_id = ?2));
 
--- Moves a dead message to the end of the queue ?1 and makes it due immediately, with its attempt
--- counts reset. Nothing changes if that queue already has a row with the message ID. The caller
--- runs lock_record first.
---
--- Arguments: ?1 queue name, ?2 message ID, ?3 sequence number.
--- name: requeue_record
-UPDATE inbox_stored
-SET seq = (SELECT max(seq) + 1 FROM inbox_stored), consumer = ?1, state = 'accepted', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL, must_run = 1
-WHERE seq = ?3 AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = ?1 AND r.message_id = ?2);
-
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.
 --
 -- Arguments: ?1 consumer, ?2 message ID.

@@ -304,7 +304,6 @@ func deadRowIsHiddenOnlyByItsDuplicate(t *testing.T, b *storedBench) {
 func replayOfATakenIDRunsUnderAReusedID(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, fastPolling())
 
-	// A page and a single row use different statements.
 	for _, ids := range [][]string{{"single"}, {"a", "b"}} {
 		var want []string
 		for _, id := range ids {

@@ -39,11 +39,19 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 	var numbers string
 	require.NoError(t, db.Get(&numbers, `SELECT json_agg(seq) FROM outbox_messages WHERE state = 'dead'`)) // the same in both tables
 
-	for name, file := range map[string]string{"requeue": "outbox.sql", "discard": "outbox.sql", "replay": "dead.sql", "discard_dead": "dead.sql"} {
-		queries, err := dialect.Postgres.Queries(file)
+	var records string
+	require.NoError(t, db.Get(&records, `SELECT json_agg(json_build_object('seq', seq, 'broker', 0)) FROM inbox_stored WHERE state = 'dead'`))
+
+	for _, s := range []struct{ file, name, rows string }{
+		{file: "outbox.sql", name: "requeue", rows: numbers},
+		{file: "outbox.sql", name: "discard", rows: numbers},
+		{file: "bulk.sql", name: "requeue_records", rows: records},
+		{file: "dead.sql", name: "discard_dead", rows: numbers},
+	} {
+		queries, err := dialect.Postgres.Queries(s.file)
 		require.NoError(t, err)
-		plan := fixture.Explain(t, db, queries[name], numbers)
-		require.LessOrEqual(t, plan.Compared, 10.*dead, name)
+		plan := fixture.Explain(t, db, queries[s.name], s.rows)
+		require.LessOrEqual(t, plan.Compared, 10.*dead, s.name)
 	}
 }
 
