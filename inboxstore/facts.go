@@ -54,24 +54,37 @@ func (f fact) isFinished() bool { return f.state == storedProcessed || f.state =
 type facts []fact
 
 // read returns the rows of all consumers for a message ID.
-func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err error) {
-	err = s.db.Each(ctx, "find_message", []any{messageID}, func(scan sqlrun.Scan) error {
-		f := fact{Finding: inbox.Finding{MessageID: messageID}}
-		var at, finished, until, now storage.Time
-		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
-			&at, &finished, &until, &now, &f.Erased, &f.stripped, &f.digest)
-
-		f.at = at.UTC()
-		f.finishedAt = finished.UTC()
-		f.Until = until.UTC()
-		f.Now = now.UTC()
-		rows = append(rows, f)
-		return err
+func (s *sqlFacts) read(ctx context.Context, messageID string) (facts, error) {
+	rows, err := sqlrun.All(ctx, s.db, "find_message", []any{messageID}, func(scan sqlrun.Scan) (fact, error) {
+		f, err := scanFact(scan)
+		f.MessageID = messageID
+		return f, err
 	})
 	if err != nil {
 		return nil, err
 	}
 
+	return s.interpret(ctx, rows)
+}
+
+// scanFact scans the columns of the statement find_message, and any further ones into more.
+func scanFact(scan sqlrun.Scan, more ...any) (f fact, err error) {
+	var at, finished, until, now storage.Time
+	dest := []any{
+		&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
+		&at, &finished, &until, &now, &f.Erased, &f.stripped, &f.digest,
+	}
+	err = scan(append(dest, more...)...)
+
+	f.at = at.UTC()
+	f.finishedAt = finished.UTC()
+	f.Until = until.UTC()
+	f.Now = now.UTC()
+	return f, err
+}
+
+// interpret completes the scanned rows of one message ID with the fields that are derived from their columns.
+func (s *sqlFacts) interpret(ctx context.Context, rows facts) (facts, error) {
 	rows.parseQueueNames()
 
 	// An erasure removes the error text, so a row that has one must be erased again.
