@@ -13,10 +13,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// Erase removes the data of the selected messages. See [Store.Erase].
+// Erase removes the data of the selected messages. See [Store.Erase]. With FinishedOnly, it returns
+// [errors.ErrUnsupported].
 func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.EraseResult, err error) {
 	if err := errors.Join(e.Validate(), m.Validate()); err != nil {
 		return result, err
+	}
+	if e.FinishedOnly {
+		return result, fmt.Errorf("outboxstore: Erasure.FinishedOnly: %w by Memory; use a Store", errors.ErrUnsupported)
 	}
 	if err := ctx.Err(); err != nil {
 		return result, err

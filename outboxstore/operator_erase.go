@@ -1,12 +1,14 @@
 package outboxstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -40,6 +42,7 @@ type Erasure = inbox.Erasure
 //
 // Erase cancels the messages that are not yet published, including dead messages. A forwarder that
 // has already claimed such a message loses its lease, but may still publish the copy in its memory.
+// With FinishedOnly, Erase spares those messages instead, with their originals and error texts.
 //
 // Erase uses several short transactions. It uses the transaction of ctx only for messages that this
 // transaction locks, as it always does on SQLite. Without a MessageID, it scans the whole table.
@@ -49,10 +52,20 @@ type Erasure = inbox.Erasure
 // Erase fails before it changes anything if the role lacks a privilege that it can need, or if PostgreSQL's
 // row-level security can hide outbox rows or attempts from the role. A dry run needs only SELECT privileges.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	var noSources erasure.Sources
+	result, err := s.erase(ctx, e, noSources)
+
+	result.Unfinished = result.Unfinished[:min(len(result.Unfinished), erasure.MaxUnfinished)]
+	return result, err
+}
+
+// erase is like Erase, but also spares the retained sources, and lists all unfinished messages. [New] exposes it to
+// package erasure.
+func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, error) {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
 	}
-	return s.operator.erase(ctx, e)
+	return s.operator.erase(ctx, e, sources)
 }
 
 // checkErase fails if the role cannot perform all of e. It changes nothing. [New] exposes it to package erasure.
@@ -67,8 +80,8 @@ func (s *Store) checkErase(ctx context.Context, e inbox.Erasure) error {
 }
 
 // erase runs an [eraser], and wakes the forwarders if it has canceled messages.
-func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	x := &eraser{operator: o, Erasure: e, callerCtx: ctx}
+func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, error) {
+	x := &eraser{operator: o, Erasure: e, sources: sources, spared: map[string][]string{}, callerCtx: ctx}
 
 	// Use short, separate transactions, unless they would wait for the caller's, as on SQLite.
 	err := x.run(sqlrun.DetachIfPossible(ctx, o.db.Work()))
@@ -78,6 +91,7 @@ func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseRe
 		o.ordering.resetCursorsAndNotify(ctx)
 	}
 
+	slices.SortFunc(x.result.Unfinished, func(a, b inbox.UnfinishedMessage) int { return cmp.Compare(a.Seq, b.Seq) })
 	return x.result, wrap("erase", err)
 }
 
@@ -93,6 +107,9 @@ type eraser struct {
 	inbox.Erasure
 	operator *sqlOperator
 	result   inbox.EraseResult
+
+	sources erasure.Sources     // nil unless the inbox is erased too
+	spared  map[string][]string // the topics of the spared messages, by message ID
 
 	// callerCtx is the context that was passed to Erase. Its transaction, if any, is used for rows that it has locked.
 	callerCtx context.Context
@@ -138,13 +155,36 @@ func (r erasableRow) matchesTopic(topic string) bool {
 	return topic == owner || (mayBeTruncated && strings.HasPrefix(topic, owner))
 }
 
+// isFinished reports whether the row is published or canceled. Erasing any other row cancels it.
+func (r erasableRow) isFinished() bool {
+	state := State(r.state)
+	return state == Forwarded || state == stateCanceled
+}
+
+// listEntry returns the row's entry in [inbox.EraseResult.Unfinished].
+func (r erasableRow) listEntry() inbox.UnfinishedMessage {
+	state, _ := findingState(State(r.state), time.Time{}, time.Time{})
+	return inbox.UnfinishedMessage{State: state, Topic: r.topic, MessageID: r.id, Seq: r.seq}
+}
+
 // countErased adds rows to the counts in result. Each row must still have its state from before the erasure, because
 // that state shows whether this erasure is the one that cancels the message.
 func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	for _, r := range rows {
 		result.Messages++
-		if state := State(r.state); state != Forwarded && state != stateCanceled {
+		if !r.isFinished() {
 			result.Canceled++
+		}
+	}
+}
+
+// recordErased counts rows like countErased, and lists those that the erasure cancels.
+func (x *eraser) recordErased(rows []erasableRow) {
+	countErased(&x.result, rows...)
+
+	for _, r := range rows {
+		if !r.isFinished() {
+			x.result.Unfinished = append(x.result.Unfinished, r.listEntry())
 		}
 	}
 }
@@ -285,6 +325,12 @@ func (x *eraser) candidatesByTenant(ctx context.Context) ([]erasableRow, error) 
 // x.result. It returns the candidates that are gone, so that the caller can look for them under new numbers. A dry run
 // only counts the rows, and returns no candidates.
 func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) (moved []erasableRow, err error) {
+	if x.FinishedOnly {
+		if err := x.findSpared(ctx, candidates); err != nil {
+			return nil, err
+		}
+	}
+
 	for batch := range slices.Chunk(candidates, eraseBatchRows) {
 		// Read without locks first, so that only the selected rows are locked.
 		var rows, gone []erasableRow
@@ -297,7 +343,7 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 		}
 
 		if x.DryRun {
-			countErased(&x.result, rows...)
+			x.recordErased(rows)
 			continue
 		}
 
@@ -330,13 +376,14 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 		}
 
 		moved = append(moved, gone...)
-		countErased(&x.result, erased...)
+		x.recordErased(erased)
 	}
 
 	return moved, nil
 }
 
-// readCandidates returns the current versions of the selected candidates, and the candidates that are gone.
+// readCandidates returns the current versions of the selected candidates, and the candidates that are gone. With
+// FinishedOnly, it leaves out the rows of spared messages, and records those messages in x.
 func (x *eraser) readCandidates(ctx context.Context, candidates []erasableRow) (selected, gone []erasableRow, err error) {
 	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read", []any{sqlrun.JSON(seqsOf(candidates))}, scanErasableRow)
 	if err != nil {
@@ -349,6 +396,11 @@ func (x *eraser) readCandidates(ctx context.Context, candidates []erasableRow) (
 		if r.selectedBy(x.Erasure) {
 			selected = append(selected, r)
 		}
+	}
+
+	if x.FinishedOnly {
+		x.spareUnfinished(selected)
+		selected = slices.DeleteFunc(selected, x.isSpared)
 	}
 
 	gone = slices.DeleteFunc(slices.Clone(candidates), func(r erasableRow) bool { return present[r.seq] })

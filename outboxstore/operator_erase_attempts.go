@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -12,7 +13,7 @@ import (
 //
 // The history is keyed by topic and message ID, so an erasure by tenant must walk through all of it. Each transaction
 // covers a limited range of IDs, to stay short. An attempt is selected if it matches those of the erasure's topic,
-// message ID and tenant that are set.
+// message ID and tenant that are set, unless its message is spared.
 
 // eraseAttempts deletes the selected attempts. It searches the history instead of using the list of erased rows,
 // because attempts remain after their message's row was discarded or purged.
@@ -74,7 +75,7 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 // write transaction. count_attempts and erase_attempts select the same rows. The delete runs at Read Committed, like
 // the other writes of Erase.
 func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last string) error {
-	args := []any{topic, first, last, x.Tenant}
+	args := []any{topic, first, last, x.Tenant, sqlrun.JSON(x.sparedIDs(topic))}
 
 	var n int64
 	if err := x.queryRow(ctx, "count_attempts", args, &n); err != nil {

@@ -67,9 +67,10 @@ SELECT min(message_id), max(message_id) FROM (
     ORDER BY message_id LIMIT $3::int) AS chunk;
 
 -- Selects the attempts of the topic $1, the message IDs $2 to $3, and the tenant $4. An empty tenant
--- matches any.
+-- matches any. The message IDs in the JSON array $5 are left out.
 -- part: attempts
 box = 'outbox' AND name = $1::text AND message_id BETWEEN $2::text AND $3::text AND ($4::text = '' OR tenant_id = $4::text)
+    AND message_id NOT IN (SELECT json_array_elements_text($5::text::json))
 
 -- Arguments: see the part named attempts.
 -- name: count_attempts

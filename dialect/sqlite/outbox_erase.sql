@@ -55,9 +55,10 @@ SELECT min(message_id), max(message_id) FROM (
     ORDER BY message_id LIMIT ?3) AS chunk;
 
 -- Selects the attempts of the topic ?1, the message IDs ?2 to ?3, and the tenant ?4. An empty tenant
--- matches any.
+-- matches any. The message IDs in the JSON array ?5 are left out.
 -- part: attempts
 box = 'outbox' AND {selective name = ?1} AND message_id BETWEEN ?2 AND ?3 AND (?4 = '' OR tenant_id = ?4)
+    AND message_id NOT IN (SELECT value FROM json_each(?5))
 
 -- Arguments: see the part named attempts.
 -- name: count_attempts

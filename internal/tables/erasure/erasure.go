@@ -33,8 +33,8 @@ type Inbox struct {
 type Outbox struct {
 	// Check fails if the role cannot perform all of e. It changes nothing.
 	Check func(ctx context.Context, e inbox.Erasure) error
-	// Erase is like the outbox's Erase, but does not log.
-	Erase func(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
+	// Erase is like the outbox's Erase, but also spares the retained sources; see [Source.Retain].
+	Erase func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, error)
 	// ReadSources adds the outbox messages that e selects to sources, including those that are already
 	// erased. It skips the IDs that sources has.
 	ReadSources func(ctx context.Context, e inbox.Erasure, sources Sources) error
@@ -46,7 +46,8 @@ type Message struct {
 	MessageID string `json:"message_id"`
 }
 
-// StoreResult is the result in one store. After an error, it counts the completed work.
+// StoreResult is the result in one store. After an error, it counts the completed work. Its list Unfinished is not
+// limited to [MaxUnfinished].
 type StoreResult struct {
 	inbox.EraseResult
 	Err error
@@ -72,6 +73,20 @@ func (r Result) Err() error {
 		return r.Outbox.Err
 	}
 	return nil
+}
+
+// Unattributed returns the number of inbox messages that were skipped because their tenant is unknown.
+func (r Result) Unattributed() int {
+	if r.Inbox == nil {
+		return 0
+	}
+	return r.Inbox.Unattributed
+}
+
+// IsComplete reports whether the stores have neither failed, nor skipped a message that may hold the selected data. A
+// spared message does not make an erasure incomplete, because the erasure was asked to leave it.
+func (r Result) IsComplete() bool {
+	return r.Err() == nil && r.Unattributed() == 0 && len(r.Unverified) == 0
 }
 
 // Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
@@ -130,7 +145,7 @@ func Run(ctx context.Context, in *Inbox, out *Outbox, e inbox.Erasure) Result {
 		}
 	}
 
-	counts, err := out.Erase(ctx, e)
+	counts, err := out.Erase(ctx, e, sources)
 	r.Outbox = &StoreResult{EraseResult: counts, Err: err}
 
 	// Between the first pass over the inbox and the erasure of the outbox, the forwarder may have published a
@@ -146,7 +161,7 @@ func Run(ctx context.Context, in *Inbox, out *Outbox, e inbox.Erasure) Result {
 
 // eraseInbox runs one pass over the inbox, and records the result in r. It adds the counts of erased data to those of
 // an earlier pass, also after an error. It replaces that pass's error, and its results about the messages that were
-// left in place (Unattributed and Unverified), because each pass finds all of those again.
+// left in place (spared, unattributed and unverified ones), because each pass finds all of those again.
 func (r *Result) eraseInbox(ctx context.Context, in *Inbox, e inbox.Erasure, sources Sources) {
 	counts, unverified, err := in.Erase(ctx, e, sources)
 
@@ -155,6 +170,13 @@ func (r *Result) eraseInbox(ctx context.Context, in *Inbox, e inbox.Erasure, sou
 	r.Inbox.Canceled += counts.Canceled
 	r.Inbox.Errors += counts.Errors
 	r.Inbox.Unattributed = counts.Unattributed
+
+	if e.FinishedOnly {
+		r.Inbox.Spared = counts.Spared
+		r.Inbox.Unfinished = counts.Unfinished
+	} else {
+		r.Inbox.Unfinished = append(r.Inbox.Unfinished, counts.Unfinished...)
+	}
 
 	r.Unverified = unverified
 	slices.SortFunc(r.Unverified, func(a, b Message) int {

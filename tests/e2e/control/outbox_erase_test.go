@@ -28,7 +28,8 @@ func outboxPersonal(id, tenant, text string) outboxstore.Envelope {
 	return outboxstore.Envelope{Topic: "orders", Message: msg, Tenant: tenant, OrderingKey: text + id, ContentType: text, Source: text}
 }
 
-// erase also checks that a dry run predicts the result, and that nothing is left for a second run.
+// erase also checks that a dry run predicts the result, and that nothing is left for a second run. It returns only the
+// counts.
 func (o outboxRig) erase(e inbox.Erasure) inbox.EraseResult {
 	o.t.Helper()
 	var results [3]inbox.EraseResult
@@ -41,7 +42,10 @@ func (o outboxRig) erase(e inbox.Erasure) inbox.EraseResult {
 
 	require.Equal(o.t, results[0], results[1], "the dry run")
 	require.Zero(o.t, results[2], "the second run")
-	return results[1]
+
+	counts := results[1]
+	counts.Unfinished = nil
+	return counts
 }
 
 // outboxDump returns one line for each row of each table, with all its columns.
@@ -268,6 +272,7 @@ func TestF5_OutboxDryRunOnlyReads(t *testing.T) {
 		defer func() { require.NoError(t, db.Close()) }()
 		result, err := outboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)).Erase(t.Context(), inbox.Erasure{Tenant: "acme", DryRun: true})
 		require.NoError(t, err)
-		require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1}, result)
+		listed := []inbox.UnfinishedMessage{{State: inbox.StateStaged, Topic: "orders", MessageID: "a", Seq: 1}}
+		require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1, Unfinished: listed}, result)
 	}, "sqlite")
 }

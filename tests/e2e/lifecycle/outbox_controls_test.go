@@ -172,7 +172,7 @@ func (m *controlledOutbox) erase(t *rapid.T, e inbox.Erasure) {
 	result, err := m.store.Erase(t.Context(), e)
 	require.NoError(t, err)
 
-	want := inbox.EraseResult{Errors: result.Errors}
+	want := inbox.EraseResult{Errors: result.Errors, Unfinished: result.Unfinished}
 	for _, r := range m.rows {
 		if r.erased || (r.id != e.MessageID && (e.Tenant == "" || r.tenant != e.Tenant)) {
 			continue
