@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,13 +14,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	erasing "github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file serves the three steps of an erasure: the form, a dry run that asks for confirmation, and
-// the erasure itself.
+// the erasure itself. [operator.Eraser] has the rules.
 //
 // An erasure removes the payloads, metadata and error texts of the messages with an ID or a tenant. That includes
 // their originals, the rows that hold a message's content from before an edit.
@@ -29,8 +28,7 @@ import (
 // eraseConfirmationWord is the text that a user types to confirm an erasure.
 const eraseConfirmationWord = "erase"
 
-// erasureSelection is the selection of an erase form. A consumer restricts it to the inbox, and a topic to
-// the outbox.
+// erasureSelection is the selection of an erase form.
 type erasureSelection struct{ inbox.Erasure }
 
 // erasureSelectionOf returns the selection of message d, which includes its originals. It excludes the
@@ -51,82 +49,87 @@ func erasureSelectionOf(d messageDetail) erasureSelection {
 	return erasureSelection{Erasure: e}
 }
 
-// parseErasure reads the fields of the erase form that select the messages. It does not validate them.
-func parseErasure(v url.Values) erasureSelection {
-	return erasureSelection{Erasure: inbox.Erasure{
-		MessageID: v.Get("id"),
-		Tenant:    v.Get("tenant"),
-		Consumer:  v.Get("consumer"),
-		Topic:     v.Get("topic"),
+// erasureParameters lists the parameters of the erase forms.
+var erasureParameters = []string{"id", "tenant", "consumer", "topic", "finished-only", "confirmed"}
+
+// parseErasure reads the fields of the erase form that select the messages. After an error, the selection is still fit
+// to show in the form.
+func parseErasure(v url.Values) (erasureSelection, error) {
+	e := erasureSelection{Erasure: inbox.Erasure{
+		MessageID:    v.Get("id"),
+		Tenant:       v.Get("tenant"),
+		Consumer:     v.Get("consumer"),
+		Topic:        v.Get("topic"),
+		FinishedOnly: v.Has("finished-only"),
 	}}
+
+	var err error
+	for _, field := range []struct {
+		name  string
+		value *string
+	}{
+		{"message ID", &e.MessageID},
+		{"tenant", &e.Tenant},
+		{"consumer", &e.Consumer},
+		{"topic", &e.Topic},
+	} {
+		if fault := inbox.TextFault(*field.value, inbox.MaxID); fault != "" {
+			err = fmt.Errorf("the %s %s", field.name, fault)
+			*field.value = inbox.Clean(*field.value, inbox.MaxID)
+		}
+	}
+	if err != nil {
+		return e, err
+	}
+
+	for _, name := range erasureParameters {
+		if len(v[name]) > 1 {
+			return e, fmt.Errorf("the parameter %s is repeated; set it once", name)
+		}
+	}
+
+	if e.FinishedOnly && v.Get("finished-only") != "1" {
+		return e, errors.New("the parameter finished-only must be 1, or be omitted")
+	}
+
+	return e, nil
 }
 
-// Fields returns the selection as form fields.
+// Fields returns the form fields that select the messages. FinishedOnly has a checkbox instead.
 func (e erasureSelection) Fields() map[string]string {
 	return map[string]string{"id": e.MessageID, "tenant": e.Tenant, "consumer": e.Consumer, "topic": e.Topic}
 }
 
-// validate requires a message ID or a tenant, so that an empty form cannot select every message. A consumer and a
-// topic together are invalid, because each excludes the other's box.
-func (e erasureSelection) validate() error {
-	switch {
-	case e.MessageID == "" && e.Tenant == "":
-		return errors.New("enter a message ID or a tenant")
-	case e.Consumer != "" && e.Topic != "":
-		return errInvalidForm
-	}
-
-	for _, field := range []struct{ name, value string }{
-		{"message ID", e.MessageID},
-		{"tenant", e.Tenant},
-		{"consumer", e.Consumer},
-		{"topic", e.Topic},
-	} {
-		if fault := inbox.TextFault(field.value, inbox.MaxID); fault != "" {
-			return fmt.Errorf("the %s %s", field.name, fault)
-		}
-	}
-
-	return nil
+// trimmed returns e without spaces around its message ID and tenant. It keeps a value that has only spaces, because an
+// empty one would widen the selection.
+func (e erasureSelection) trimmed() erasureSelection {
+	e.MessageID = cmp.Or(strings.TrimSpace(e.MessageID), e.MessageID)
+	e.Tenant = cmp.Or(strings.TrimSpace(e.Tenant), e.Tenant)
+	return e
 }
 
-// boxErasure is the result of an erasure or a dry run in one box.
-type boxErasure struct {
-	inbox.EraseResult
-	Box, Problem string
+// erasureView is a report for the template "erase".
+type erasureView struct {
+	operator.ErasureReport
+	Problems map[string]string // the explanation of each box's error, by the name of the box
 }
-
-// erasureResults holds the results of all selected boxes.
-type erasureResults struct {
-	erasing.Result
-	Boxes  []boxErasure
-	status int // the HTTP status of the first error, or 0
-}
-
-// Failed reports whether one of the boxes has returned an error, in which case the counts are incomplete.
-func (results erasureResults) Failed() bool { return results.status != 0 }
 
 // FirstUnverified returns the first unverified messages, which limits the size of the page. These are the inbox
 // messages that were not erased, although they have the ID of one of the tenant's outbox messages.
-func (results erasureResults) FirstUnverified() []erasing.Message {
+func (v erasureView) FirstUnverified() []erasing.Message {
 	const limit = 100
-	return results.Unverified[:min(limit, len(results.Unverified))]
-}
-
-// Empty reports whether no box has found anything to erase or cancel. Errors counts stored error texts, not failures
-// of the erasure.
-func (results erasureResults) Empty() bool {
-	return !slices.ContainsFunc(results.Boxes, func(e boxErasure) bool { return e.Messages+e.Canceled+e.Errors > 0 })
-}
-
-// Unattributed returns the number of inbox messages that were skipped because their tenant is unknown.
-func (results erasureResults) Unattributed() int {
-	return cmp.Or(results.Inbox, &erasing.StoreResult{}).Unattributed
+	return v.Unverified[:min(limit, len(v.Unverified))]
 }
 
 // serveEraseForm serves the page that asks for a message ID or a tenant. It runs no query.
 func (c *console) serveEraseForm(w http.ResponseWriter, r *http.Request, a Access) {
-	c.writeErasurePage(w, r, a, http.StatusOK, map[string]any{"Step": "form", "Erasure": parseErasure(r.URL.Query())})
+	e, err := parseErasure(r.URL.Query())
+	if err != nil {
+		c.writeErasureFault(w, r, a, e, err)
+		return
+	}
+
+	c.writeErasurePage(w, r, a, http.StatusOK, map[string]any{"Erasure": e})
 }
 
 // serveEraseDryRun counts the data that an erasure would remove, and asks for confirmation. It is a POST,
@@ -137,36 +140,18 @@ func (c *console) serveEraseDryRun(w http.ResponseWriter, r *http.Request, a Acc
 		return
 	}
 
-	e.DryRun = true
-	results := c.eraseInBoxes(r.Context(), a, e)
+	report := c.eraser().DryRun(r.Context(), e.Erasure)
 
 	// A pasted value may have surrounding spaces, but so may a real one. The trimmed values are therefore tried
 	// only if the exact ones find nothing. The confirmation form then has the values that found the messages.
-	trimmed := e
-	trimmed.MessageID = strings.TrimSpace(e.MessageID)
-	trimmed.Tenant = strings.TrimSpace(e.Tenant)
-
-	foundNothing := results.Empty() && !results.Failed()
-	if foundNothing && trimmed != e && trimmed.validate() == nil {
-		e = trimmed
-		results = c.eraseInBoxes(r.Context(), a, trimmed)
+	if report.MatchedNothing() && e.trimmed() != e {
+		report = c.eraser().DryRun(r.Context(), e.trimmed().Erasure)
 	}
 
-	// Ask for confirmation only if there is something to erase, and the counts are complete.
-	step := "confirm"
-	if results.Empty() || results.Failed() {
-		step = "form"
-	}
-
-	c.writeErasurePage(w, r, a, cmp.Or(results.status, http.StatusOK), map[string]any{
-		"Step":    step,
-		"Erasure": e,
-		"Result":  results,
-	})
+	c.writeErasureReport(w, r, a, report, nil)
 }
 
-// serveErase runs the erasure if the user has typed eraseConfirmationWord, and otherwise asks again. It selects the
-// messages again, so it includes any that arrived after the dry run.
+// serveErase runs the erasure if the user has typed eraseConfirmationWord, and otherwise asks again.
 //
 // Only this replica's caches are invalidated. Another replica can show the erased error texts until its cache expires.
 func (c *console) serveErase(w http.ResponseWriter, r *http.Request, a Access) {
@@ -175,41 +160,57 @@ func (c *console) serveErase(w http.ResponseWriter, r *http.Request, a Access) {
 		return
 	}
 
+	// The form of the dry run sends the fields that the user has left blank, but the confirmation never does. An empty
+	// value therefore comes from an unset variable in a script, and would widen the selection.
+	for _, name := range erasureParameters {
+		if r.PostForm.Has(name) && r.PostForm.Get(name) == "" {
+			c.writeErasureFault(w, r, a, e, fmt.Errorf("the parameter %s is empty; set a value, or omit it", name))
+			return
+		}
+	}
+
 	if !strings.EqualFold(strings.TrimSpace(r.PostForm.Get("typed")), eraseConfirmationWord) {
-		c.writeErasurePage(w, r, a, http.StatusBadRequest, map[string]any{
-			"Step":    "confirm",
-			"Erasure": e,
-			"Fault":   fmt.Sprintf("type %q to confirm", eraseConfirmationWord),
-		})
+		fault := fmt.Errorf("type %q to confirm", eraseConfirmationWord)
+		c.writeErasureReport(w, r, a, c.eraser().DryRun(r.Context(), e.Erasure), fault)
 		return
 	}
 
-	results := c.eraseInBoxes(r.Context(), a, e)
-	c.writeErasurePage(w, r, a, cmp.Or(results.status, http.StatusOK), map[string]any{
-		"Step":    "done",
-		"Erasure": e,
-		"Result":  results,
-	})
+	report, err := c.eraseAsConfirmed(r.Context(), e, r.PostForm)
+	if err != nil {
+		c.writeErasureFault(w, r, a, e, err)
+		return
+	}
+
+	if !report.Erasure.DryRun {
+		c.auditErasure(a, report)
+	}
+	c.writeErasureReport(w, r, a, report, nil)
 }
 
-// parseErasureOrRespond parses the form and reports whether it is valid. If not, it responds with the error.
+// eraseAsConfirmed runs the erasure with the confirmation in form. A form without one comes from a script, which has
+// seen no dry run. The error is that of an invalid confirmation.
+func (c *console) eraseAsConfirmed(ctx context.Context, e erasureSelection, form url.Values) (operator.ErasureReport, error) {
+	if !form.Has("confirmed") {
+		return c.eraser().Erase(ctx, e.Erasure), nil
+	}
+
+	confirmed, err := operator.ParseErasureConfirmation(form.Get("confirmed"))
+	if err != nil {
+		return operator.ErasureReport{}, err
+	}
+	return c.eraser().EraseConfirmed(ctx, e.Erasure, confirmed), nil
+}
+
+// parseErasureOrRespond reads the form and reports whether it is valid. If not, it responds with the error.
 // It also removes the write deadline, because the duration of a scan depends on the table's size.
 // Config.Timeout does not limit an erasure or its dry run either.
 func (c *console) parseErasureOrRespond(w http.ResponseWriter, r *http.Request, a Access) (e erasureSelection, ok bool) {
-	if !c.parseFormOrRespond(w, r, a) {
-		return e, false
+	e, err := parseErasure(r.PostForm)
+	if err == nil && e.MessageID == "" && e.Tenant == "" {
+		err = errors.New("enter a message ID or a tenant")
 	}
-
-	e = parseErasure(r.PostForm)
-	if err := e.validate(); err != nil {
-		// The page shows the form again with these values, which may be too long or not valid text.
-		e.MessageID = inbox.Clean(e.MessageID, inbox.MaxID)
-		e.Tenant = inbox.Clean(e.Tenant, inbox.MaxID)
-		c.writeErasurePage(w, r, a, http.StatusBadRequest, map[string]any{
-			"Step":    "form",
-			"Erasure": e,
-			"Fault":   err.Error(),
-		})
+	if err != nil {
+		c.writeErasureFault(w, r, a, e, err)
 		return e, false
 	}
 
@@ -217,54 +218,47 @@ func (c *console) parseErasureOrRespond(w http.ResponseWriter, r *http.Request, 
 	return e, true
 }
 
-// eraseInBoxes runs an erasure or a dry run in the selected boxes. Unless it is a dry run, it also writes an audit
-// line for each box and invalidates the caches. Errors are returned in the result, by box, so that the page can
-// show what was erased before a failure.
-func (c *console) eraseInBoxes(ctx context.Context, a Access, e erasureSelection) (results erasureResults) {
-	var in, out erasing.Store // nil for a box that is not selected
-	if c.inbox != nil && e.Topic == "" {
-		in = c.cfg.Inbox
+// eraser returns an eraser for the console's stores.
+func (c *console) eraser() (x operator.Eraser) {
+	if c.inbox != nil {
+		x.Inbox = c.cfg.Inbox
 	}
-	if c.outbox != nil && e.Consumer == "" {
-		out = c.cfg.Outbox
+	if c.outbox != nil {
+		x.Outbox = c.cfg.Outbox
 	}
+	return x
+}
 
-	results.Result = storeapi.Erase(ctx, in, out, e.Erasure)
-	boxes := []*box{c.inbox, c.outbox}
-	for i, boxResult := range []*erasing.StoreResult{results.Inbox, results.Outbox} {
-		if boxResult == nil {
-			continue
+// boxOfErased returns the box that has produced a result.
+func (c *console) boxOfErased(erased operator.ErasedBox) *box {
+	if erased.Name == "inbox" {
+		return c.inbox
+	}
+	return c.outbox
+}
+
+// auditErasure writes an audit line for each box that the erasure has reached, and invalidates the caches.
+func (c *console) auditErasure(a Access, report operator.ErasureReport) {
+	e := report.Erasure
+	for _, erased := range report.Boxes() {
+		fields := watermill.LogFields{
+			"message_uuids": e.MessageID,
+			"tenant":        e.Tenant,
+			"name":          e.Topic,
+			"changed":       erased.Messages,
+			"canceled":      erased.Canceled,
+			"errors":        erased.Errors,
+			"complete":      report.IsComplete(),
+		}
+		if erased.Name == "inbox" {
+			fields["name"] = e.Consumer
+		}
+		if e.FinishedOnly {
+			fields["spared"] = erased.Spared
 		}
 
-		b := boxes[i]
-		result := boxResult.EraseResult
-		err := boxResult.Err
-		if !e.DryRun {
-			c.auditAndInvalidate(a, "erase", b, watermill.LogFields{
-				"message_uuids": e.MessageID,
-				"tenant":        e.Tenant,
-				"name":          cmp.Or(e.Consumer, e.Topic),
-				"changed":       result.Messages,
-				"canceled":      result.Canceled,
-				"errors":        result.Errors,
-			}, err)
-		}
-
-		one := boxErasure{EraseResult: result, Box: b.name}
-		if err != nil {
-			if e.DryRun { // it has no audit line, which would have the error
-				c.logQueryError(ctx, err)
-			}
-
-			status, why := c.describeErasureError(ctx, b, e.DryRun, err)
-			results.status = cmp.Or(results.status, status)
-			one.Problem = why
-		}
-
-		results.Boxes = append(results.Boxes, one)
+		c.auditAndInvalidate(a, "erase", c.boxOfErased(erased), fields, erased.Err)
 	}
-
-	return results
 }
 
 // describeErasureError is like describeChangeError, for an erasure or a dry run in b.
@@ -283,8 +277,42 @@ func (c *console) describeErasureError(ctx context.Context, b *box, dryRun bool,
 	return status, why
 }
 
-// writeErasurePage renders the template "erase", which shows the step in data["Step"]: "form", "confirm" or "done". It
-// sets a write deadline again, after parseErasureOrRespond has removed it.
+// writeErasureReport responds with the result of an erasure, or with a dry run and the form that confirms it. fault, if
+// not nil, is the reason why the user must confirm again.
+func (c *console) writeErasureReport(w http.ResponseWriter, r *http.Request, a Access, report operator.ErasureReport, fault error) {
+	view := erasureView{ErasureReport: report, Problems: map[string]string{}}
+	data := map[string]any{"Erasure": erasureSelection{Erasure: report.Erasure}, "Report": view}
+
+	status := http.StatusOK
+	if report.HasUnconfirmed {
+		status = http.StatusConflict
+	}
+	if fault != nil {
+		status = http.StatusBadRequest
+		data["Fault"] = fault.Error()
+	}
+
+	for _, erased := range report.Boxes() {
+		if erased.Err == nil {
+			continue
+		}
+		if report.Erasure.DryRun { // it has no audit line, which would have the error
+			c.logQueryError(r.Context(), erased.Err)
+		}
+
+		status, view.Problems[erased.Name] = c.describeErasureError(r.Context(), c.boxOfErased(erased), report.Erasure.DryRun, erased.Err)
+	}
+
+	c.writeErasurePage(w, r, a, status, data)
+}
+
+// writeErasureFault responds with the first form, which keeps the input e, and with the reason why e is invalid.
+func (c *console) writeErasureFault(w http.ResponseWriter, r *http.Request, a Access, e erasureSelection, fault error) {
+	c.writeErasurePage(w, r, a, http.StatusBadRequest, map[string]any{"Erasure": e, "Fault": fault.Error()})
+}
+
+// writeErasurePage renders the template "erase". It sets a write deadline again, after parseErasureOrRespond has
+// removed it.
 func (c *console) writeErasurePage(w http.ResponseWriter, r *http.Request, a Access, status int, data map[string]any) {
 	extendWriteDeadline(w)
 	data["Word"] = eraseConfirmationWord

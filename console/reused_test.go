@@ -88,11 +88,15 @@ func TestF5_ErasePageReportsMessagesWithAnUnknownTenant(t *testing.T) {
 		require.NoError(t, storeapi.InboxOf(b.inbox).Bury(t.Context(), dead, details))
 	}
 
-	const note = "whose tenant is unknown: 2."
+	const note = "skips 2 unfinished or dead inbox messages whose tenant is unknown"
 	require.Contains(t, b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme"), note)
-	require.Contains(t, b.post(t, "erase", http.StatusOK, "tenant", "acme", "typed", "erase"), note)
+
+	result := b.post(t, "erase", http.StatusOK, "tenant", "acme", "typed", "erase")
+	require.Contains(t, result, note)
+	require.Equal(t, `The erasure of tenant "acme" is incomplete.`, erasureSummary(result))
+	require.True(t, b.log.Has("info", "action=erase", "complete=false"), b.log)
 
 	page := b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme")
-	require.Contains(t, page, "There is no data to erase in all messages of tenant “acme”, except for messages whose tenant is unknown.")
+	require.Equal(t, `Nothing matched tenant "acme", but the result is incomplete.`, erasureSummary(page))
 	require.Contains(t, page, "Repeat the erasure")
 }

@@ -151,7 +151,7 @@ func TestF5_Erase(t *testing.T) {
 	e.expect(t, "erase --id a --id b -y", exitUsage, "--id is repeated")
 	e.expect(t, "erase --id 1 -y", exitFailed, "not a number")
 
-	e.expect(t, "erase --tenant Acme -y", exitOK, "No data matches")
+	e.expect(t, "erase --tenant Acme -y", exitOK, `Nothing matched tenant "Acme"`, "letter case and spaces")
 	require.Equal(t, []any{3.0, 3.0}, remaining())
 
 	e.expect(t, "erase --id a --consumer billing -y", exitOK, "outbox is not included", `action="erase" target="id=a consumer=billing" count=1`)

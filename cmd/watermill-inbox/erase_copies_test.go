@@ -20,12 +20,12 @@ func TestF5_InterruptedErasureStillFindsCopies(t *testing.T) {
 	e.expect(t, "erase --tenant acme -y", exitFailed, "inbox: erased 1 message", "outbox: not changed", "incomplete")
 	e.exec(t, `DROP TRIGGER broken`)
 
-	e.expect(t, "erase --tenant acme -y", exitOK, "inbox: erased 2 messages", "outbox: erased 4 messages",
+	e.expect(t, "erase --tenant acme -y", exitFailed, "inbox: erased 2 messages", "outbox: erased 4 messages", "is incomplete",
 		`not erased: message "billing-3" of consumer "billing"`, "not reached: messages without a tenant")
-	require.Equal(t, []any{map[string]any{"consumer": "billing", "message_id": "billing-3"}}, e.json(t, "erase", "--tenant", "acme", "-y")["unverified"])
+	require.Equal(t, []any{map[string]any{"consumer": "billing", "message_id": "billing-3"}}, e.json(t, "erase", "--tenant", "acme", "--dry-run")["unverified"])
 
 	e.expect(t, "erase --id billing-3 --consumer billing -y", exitOK, "inbox: erased 1 message")
-	e.expect(t, "erase --tenant acme -y", exitOK, "No data matches")
+	e.expect(t, "erase --tenant acme -y", exitOK, "Nothing matched")
 }
 
 func TestF5_ErasureFollowsAMessageThatIsAddedMeanwhile(t *testing.T) {

@@ -73,10 +73,11 @@ func TestF5_ErasureReportsMessagesWithAnUnknownTenant(t *testing.T) {
 		}
 	})
 
-	for _, flag := range []string{"--dry-run", "-y", "-y"} {
-		r := e.expect(t, "erase --tenant acme "+flag, exitOK, "not erased: 2 unfinished or dead inbox messages", "Repeat the erasure")
-		require.NotContains(t, r.stderr, "No data matches")
-	}
+	const skipped = "not erased: 2 unfinished or dead inbox messages"
+	e.expect(t, "erase --tenant acme --dry-run", exitOK, skipped, "would be incomplete", "Repeat the erasure")
+	e.expect(t, "erase --tenant acme -y", exitFailed, skipped, "is incomplete", "Repeat the erasure", "outbox: erased", "count=1")
 
-	require.Equal(t, map[string]any{"messages": 0.0, "canceled": 0.0, "errors": 0.0, "unattributed": 2.0}, e.json(t, "erase", "--tenant", "acme", "-y")["inbox"])
+	repeated := decode(t, e.expect(t, "erase --tenant acme -y --json", exitFailed, "is incomplete").stdout)
+	require.Equal(t, false, repeated["complete"])
+	require.Equal(t, map[string]any{"messages": 0.0, "canceled": 0.0, "errors": 0.0, "unattributed": 2.0}, repeated["inbox"])
 }
