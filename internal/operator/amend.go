@@ -1,0 +1,64 @@
+package operator
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// An operator identifies a message by its number, but the stores cancel and reschedule by consumer or topic and
+// message ID. This file translates between the two.
+
+// Reschedule changes the due time of message seq, if that is in time. It returns the message as it was before a change,
+// or otherwise in its current state.
+func (b *Box) Reschedule(ctx context.Context, seq int64, due time.Time) (r Row, changed bool, err error) {
+	r, changed, err = b.changeByID(ctx, seq, func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
+		return b.store.Reschedule(ctx, name, id, due)
+	})
+	if err != nil {
+		return r, false, err
+	}
+	if changed {
+		return r, true, nil
+	}
+
+	r, err = b.Status(ctx, seq)
+	return r, false, err
+}
+
+// cancel cancels message seq, if that is in time.
+func (b *Box) cancel(ctx context.Context, seq int64) (outboxstore.Changed, error) {
+	counts := outboxstore.Changed{Asked: 1}
+
+	_, changed, err := b.changeByID(ctx, seq, b.store.Cancel)
+	if changed {
+		counts.Changed = 1
+	}
+	return counts, err
+}
+
+// changeByID reads message seq, and calls change with its consumer or topic and its ID. It returns the row from before
+// the change.
+func (b *Box) changeByID(
+	ctx context.Context, seq int64, change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
+) (r Row, changed bool, err error) {
+	rows, err := b.readRows(ctx, []int64{seq})
+	if err != nil {
+		return Row{}, false, err
+	}
+	r = rows[0]
+
+	// A finished row can have the same ID as a pending message that the user did not select.
+	if !Cancel.appliesTo(r) {
+		return r, false, nil
+	}
+
+	result, err := change(ctx, r.ConsumerOrTopic(), r.MessageID)
+	if err != nil {
+		return r, false, err
+	}
+
+	return r, result.InTime, nil
+}
