@@ -26,7 +26,8 @@ type contentSearch struct {
 
 	console *console
 	typed   string
-	texts   []searchText // in order of preference; if hasMatched is set, the last one is the text that has matched
+	texts   []string             // in order of preference; if hasMatched is set, the last one is the text that has matched
+	matcher *search.Alternatives // for texts
 	Boxes   []*boxSearch
 
 	hasMatched  bool // on this page or an earlier one
@@ -35,13 +36,6 @@ type contentSearch struct {
 	Unreadable  int  // messages for which Config.Payload panicked
 
 	skippedEarlier bool // see skippedParam
-}
-
-// searchText is one of the texts of a search. Its matcher has the text both as a part of the payload and as the
-// correlation ID.
-type searchText struct {
-	text    string
-	matcher *search.Matcher
 }
 
 // boxSearch is the progress of a contentSearch in the inbox or the outbox, whose newest messages it reads first.
@@ -73,19 +67,24 @@ func (c *console) newContentSearch(asked inbox.Lookup, a Access, deadline time.T
 		s.Boxes = append(s.Boxes, &boxSearch{box: b, below: allUnread})
 	}
 
-	for _, text := range searchTexts(s.typed) {
+	texts := searchTexts(s.typed)
+	for _, text := range texts {
 		if !isValidSearch(search.Query{Payload: text}) {
 			return nil, "the text is too long or invalid"
 		}
-
-		query := search.Query{Payload: text, Metadata: delivery.CorrelationKey + "=" + text, IgnoreCase: true}
-		s.texts = append(s.texts, searchText{text: text, matcher: query.Matcher()})
 	}
-	if len(s.texts) == 0 {
+	if len(texts) == 0 {
 		return nil, "the text has only spaces"
 	}
 
+	s.setTexts(texts)
 	return s, ""
+}
+
+// setTexts sets the texts that s looks for, each both as a part of the payload and as the correlation ID.
+func (s *contentSearch) setTexts(texts []string) {
+	s.texts = texts
+	s.matcher = search.NewAlternatives(texts, delivery.CorrelationKey)
 }
 
 // run searches until no box can change the page, or the budget is spent. After an error, s has the matches and the
@@ -143,22 +142,21 @@ func (s *contentSearch) compare(b *boxSearch, r row, m search.Message) {
 		s.Unreadable++ // the correlation ID can still match
 	}
 
-	for i, t := range s.texts {
-		entry := t.matcher.Entry(m)
-		if entry == "" && !t.matcher.MatchesPayload(payload) {
-			continue
-		}
-
-		if !s.textIsFinal {
-			s.settleOn(i)
-		}
-
-		if !b.isFull() {
-			r.Match = newMatchExcerpt(t.matcher.Locate(payload), entry)
-			r.Match.wholeWord = r.Match.wholeWord || entry != "" // a correlation ID matches only as a whole
-			b.matches = append(b.matches, r)
-		}
+	// settleOn can replace the matcher, but only this one holds the payload for Locate.
+	matcher := s.matcher
+	i, entry := matcher.First(m, payload)
+	if i < 0 {
 		return
+	}
+
+	if !s.textIsFinal {
+		s.settleOn(i)
+	}
+
+	if !b.isFull() {
+		r.Match = newMatchExcerpt(matcher.Locate(i), entry)
+		r.Match.wholeWord = r.Match.wholeWord || entry != "" // a correlation ID matches only as a whole
+		b.matches = append(b.matches, r)
 	}
 }
 
@@ -169,22 +167,17 @@ func (s *contentSearch) settleOn(i int) {
 		return
 	}
 
-	s.texts = s.texts[:i+1]
+	s.setTexts(s.texts[:i+1])
 	for _, b := range s.Boxes {
 		b.matches = nil
 	}
 }
 
 // MatchedText returns the text that the matches have. Call it only if there are any.
-func (s *contentSearch) MatchedText() string { return s.texts[len(s.texts)-1].text }
+func (s *contentSearch) MatchedText() string { return s.texts[len(s.texts)-1] }
 
 // Texts returns the texts that the search compares.
-func (s *contentSearch) Texts() (texts []string) {
-	for _, t := range s.texts {
-		texts = append(texts, t.text)
-	}
-	return texts
-}
+func (s *contentSearch) Texts() []string { return s.texts }
 
 // Caveat says why an existing message may not match.
 func (s *contentSearch) Caveat() string {

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"slices"
 	"unicode/utf8"
 
 	"golang.org/x/text/cases"
@@ -34,7 +35,13 @@ type foldedRune struct {
 
 // fold returns the folded form of text, which is valid until the next call.
 func (f *folder) fold(text []byte) []byte {
-	out := f.buffer[:0]
+	f.buffer = f.foldInto(f.buffer, text)
+	return f.buffer
+}
+
+// foldInto returns the folded form of text. It overwrites buffer, and uses its memory if that is large enough.
+func (f *folder) foldInto(buffer, text []byte) []byte {
+	out := slices.Grow(buffer[:0], len(text))
 	var last, lastOut int // the start of the previous character, in text and in out
 	for i := 0; i < len(text); {
 		// ASCII needs no table.
@@ -77,7 +84,6 @@ func (f *folder) fold(text []byte) []byte {
 		lastOut = len(out)
 	}
 
-	f.buffer = out
 	return out
 }
 

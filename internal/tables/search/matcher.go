@@ -2,7 +2,6 @@ package search
 
 import (
 	"bytes"
-	"encoding/json"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -13,17 +12,19 @@ import (
 
 // A Matcher compares messages with a valid [Query]. It is not safe for concurrent use.
 type Matcher struct {
-	query  Query
-	folder folder
+	query   Query
+	folder  folder // for the query and for metadata
+	payload preparedPayload
 
-	text, foldedText       []byte // of Query.Payload
+	text, core             needle // of Query.Payload; see commonCore
 	key, value             string // of Query.Metadata
 	foldedKey, foldedValue []byte
 }
 
 // Matcher returns a matcher for the query.
 func (q Query) Matcher() *Matcher {
-	m := &Matcher{query: q, text: []byte(q.trimIfIgnoringCase(q.Payload))}
+	m := &Matcher{query: q}
+	m.text = needle{exact: []byte(q.trimIfIgnoringCase(q.Payload)), ignoresCase: q.IgnoreCase}
 	m.key, m.value, _ = strings.Cut(q.Metadata, "=")
 
 	// The CLI prints an entry as KEY = VALUE, so that form is accepted too.
@@ -34,11 +35,12 @@ func (q Query) Matcher() *Matcher {
 
 	// The results are cloned, because trimAndFold reuses its buffer.
 	if q.IgnoreCase {
-		m.foldedText = bytes.Clone(m.trimAndFold(q.Payload))
+		m.text.folded = bytes.Clone(m.trimAndFold(q.Payload))
 		m.foldedKey = bytes.Clone(m.trimAndFold(m.key))
 		m.foldedValue = bytes.Clone(m.trimAndFold(m.value))
 	}
 
+	m.core = commonCore(m.text)
 	return m
 }
 
@@ -53,12 +55,15 @@ func (m *Matcher) MatchesMetadata(msg Message) bool {
 }
 
 // Entry returns the metadata entry of msg that matches, as KEY=VALUE, or "" if there is none.
-func (m *Matcher) Entry(msg Message) (entry string) {
+func (m *Matcher) Entry(msg Message) string {
 	if m.query.Metadata == "" {
 		return ""
 	}
+	return m.entryIn(msg.visibleMetadata())
+}
 
-	entries := msg.visibleMetadata()
+// entryIn is like Entry, for parsed metadata. The query must have an entry.
+func (m *Matcher) entryIn(entries map[string]string) (entry string) {
 	if value, found := entries[m.key]; found && value == m.value {
 		return m.key + "=" + value
 	}
@@ -79,56 +84,16 @@ func (m *Matcher) Entry(msg Message) (entry string) {
 // JSON encoders spell the same value differently, and the console indents it. A JSON payload therefore
 // also matches with its escapes decoded, and with or without a space after the colons.
 func (m *Matcher) MatchesPayload(payload []byte) bool {
-	_, found := m.matchingSpelling(payload)
-	return found
+	m.payload.reset(payload)
+	return m.matchingSpelling(&m.payload) != nil
 }
 
-// matchingSpelling returns payload if it contains the query's text, and otherwise the first other spelling of it
-// that does. found is false if there is none.
-func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
-	if m.contains(payload) {
-		return payload, true
+// matchingSpelling returns the first spelling of p that contains the query's text, or nil.
+func (m *Matcher) matchingSpelling(p *preparedPayload) *payloadForm {
+	if !p.containsCore(m.core) {
+		return nil
 	}
-
-	// The spellings differ only in escapes, and in the white space around JSON's punctuation. If the payload has no
-	// escape and the search text has no such punctuation, parsing the payload cannot produce a match.
-	const syntax = ":,[]{}"
-	spellingMatters := bytes.ContainsRune(payload, '\\') ||
-		bytes.ContainsAny(m.text, syntax) ||
-		bytes.ContainsAny(m.foldedText, syntax)
-	if !spellingMatters {
-		return nil, false
-	}
-
-	const byteOrderMark = "\ufeff"
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, bytes.TrimPrefix(payload, []byte(byteOrderMark))); err != nil {
-		return nil, false // the payload is not JSON
-	}
-
-	for _, s := range []spelling{
-		{}, // the compact form itself
-		{spaceAfterColon: true},
-		{unescaped: true},
-		{spaceAfterColon: true, unescaped: true},
-	} {
-		other := s.apply(compact.Bytes())
-		if m.contains(other) {
-			return other, true
-		}
-	}
-
-	return nil, false
-}
-
-// contains reports whether content contains the text of the query. It tries the exact text even if the query ignores
-// case, because folding can lose an exact match. For example, "cafe" occurs in "cafe" followed by a combining accent,
-// but not in its folded form "café".
-func (m *Matcher) contains(content []byte) bool {
-	if bytes.Contains(content, m.text) {
-		return true
-	}
-	return m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText)
+	return p.find(m.text)
 }
 
 // Match is an occurrence of the search text in a payload. Its slices share the payload's memory, unless only another
@@ -141,19 +106,26 @@ type Match struct {
 // Locate returns the first occurrence of the text as a whole word, or else its first occurrence.
 // The result is zero if the payload does not match, or if the query has no text for it.
 func (m *Matcher) Locate(payload []byte) Match {
-	content, found := m.matchingSpelling(payload)
-	if !found || len(m.text) == 0 {
+	m.payload.reset(payload)
+	return m.locateIn(&m.payload)
+}
+
+// locateIn is like Locate, for a prepared payload.
+func (m *Matcher) locateIn(p *preparedPayload) Match {
+	form := m.matchingSpelling(p)
+	if form == nil || len(m.text.exact) == 0 {
 		return Match{}
 	}
 
-	start, whole := findOccurrence(content, m.text)
-	end := start + len(m.text)
+	content := form.text
+	start, whole := findOccurrence(content, m.text.exact)
+	end := start + len(m.text.exact)
 
 	// A match in the folded form takes precedence. Its offsets must be mapped back to content.
 	if m.query.IgnoreCase {
-		at, wholeFolded := findOccurrence(m.folder.fold(content), m.foldedText)
+		at, wholeFolded := findOccurrence(p.folded(form), m.text.folded)
 		if at >= 0 {
-			start, end = m.folder.sourceRange(content, at, at+len(m.foldedText))
+			start, end = p.folder.sourceRange(content, at, at+len(m.text.folded))
 			whole = wholeFolded
 		}
 	}
