@@ -103,9 +103,7 @@ func remarksOn(f inbox.Finding) (remarks []string) {
 	leaseHasExpired := f.Until.Before(f.Now)
 
 	switch {
-	// A processed message is normally found through its inbox row, which has no number. A number means that only the
-	// stored message is left, and that does not deduplicate.
-	case f.State == inbox.StateHandled && f.Seq != 0:
+	case f.InboxRowDeleted:
 		remarks = append(remarks, "a redelivery would be handled again, because the inbox row was deleted")
 	case f.State == inbox.StateHandled, f.State == inbox.StateCanceled && f.Consumer != "":
 		remarks = append(remarks, "a redelivery is skipped")
