@@ -34,6 +34,8 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 		return
 	}
 
+	data["Filters"] = c.filterLinksFor(asked)
+
 	// The lookups and the search of contents share the time limits of one search.
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
