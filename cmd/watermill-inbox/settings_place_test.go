@@ -53,8 +53,8 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"drain-timeout":         {"1us", number + "at least 1ms"},
 		"max-rejections":        {"-1", number + "between 1 and 1000000"},
 		"delete-forwarded":      {"2", "is invalid; use true or false"},
-		"keep-forwarded":        {"-1h", "is invalid"},
-		"keep-dead":             {"99999d", "is invalid"},
+		"keep-forwarded":        {"-1h", "is invalid: a duration cannot be negative"},
+		"keep-dead":             {"99999d", "is invalid: the longest duration is 36500d"},
 	}
 
 	started := false

@@ -4,7 +4,6 @@ package messages
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -45,12 +44,6 @@ func textProblem(value string) string {
 		return "is empty; set a value, or omit the flag"
 	}
 	return inbox.TextFault(value, inbox.MaxID)
-}
-
-// parseTime parses text, the value of the named flag, as an absolute time.
-func parseTime(flag, text string) (time.Time, error) {
-	t, err := parseTimeFlag(flag, text, timeutil.ParseSince)
-	return t.Resolve(time.Now()), err
 }
 
 // parseTimeFlag parses text, the value of the named flag, with one of the parsers of package timeutil.
