@@ -55,20 +55,3 @@ func parseTimeFlag(flag, text string, parse func(string) (timeutil.Time, error))
 
 	return t, nil
 }
-
-// onceValue is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag
-// keeps only its last value, so "erase --id a --id b" would appear to erase both messages, but erase only b.
-type onceValue struct {
-	value *string
-	uses  int
-}
-
-func (v *onceValue) Type() string { return "string" }
-
-func (v *onceValue) String() string { return *v.value }
-
-func (v *onceValue) Set(value string) error {
-	*v.value = value
-	v.uses++
-	return nil
-}
