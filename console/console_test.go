@@ -278,7 +278,7 @@ func TestE5_EditedByThePage(t *testing.T) {
 		require.NoError(t, inboxtest.Protocol(b.inbox).Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Payload: []byte("a\nb"), Metadata: map[string]string{"k": "v"}, Error: "no rate"}))
 		page := b.get(t, "inbox/1", http.StatusOK)
 		require.Contains(t, page, "Edit and replay")
-		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusBadRequest, "payload", "a\r\nb", "metadata", `{ "k": "v" }`), "neither Payload nor Metadata")
+		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusBadRequest, "payload", "a\r\nb", "metadata", `{ "k": "v" }`), "the payload and the metadata are unchanged")
 		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusBadRequest, "metadata", `[]`), "JSON object")
 		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusOK, "payload", "a\r\nc", "metadata", `{ "k": "v" }`), "was edited and replayed")
 		require.Equal(t, 1, b.log.Count("info", "edited", "user=ann", "message_uuid=m", "changed=1", "payload=true", "metadata=false"), b.log)

@@ -70,20 +70,22 @@ func (c *console) describeChangeError(err error) (status int, why string) {
 	return http.StatusServiceUnavailable, "A database error stopped the action. Changes made before the error remain in effect. See the log for the error."
 }
 
+// rejectionTitle returns the title of a page that shows a form again with this status. After a database error, the
+// console cannot know that nothing was changed, because a failed commit may have taken effect.
+func rejectionTitle(status int) string {
+	if status >= http.StatusInternalServerError {
+		return "Database error"
+	}
+	return "Nothing was changed."
+}
+
 // outcomeView is the result page of a change of one message or one pause.
 type outcomeView struct {
 	Result, Note string
 	Back, Label  string // the relative URL and the text of the link
 }
 
-// writeOutcome responds with the result of a change, or with its error.
-func (c *console) writeOutcome(
-	w http.ResponseWriter, r *http.Request, a Access, title string, result outcomeView, err error,
-) {
-	if err != nil {
-		status, why := c.describeChangeError(err)
-		c.writeError(w, r, a, status, title, why)
-		return
-	}
+// writeOutcome responds with the result of a change.
+func (c *console) writeOutcome(w http.ResponseWriter, r *http.Request, a Access, title string, result outcomeView) {
 	c.writePage(w, r, a, "outcome", title, map[string]any{"Outcome": result})
 }

@@ -22,6 +22,8 @@ import (
 // An edit stores the former content as a separate row, the original, and queues the changed message under a new
 // number. The form's URL has the message ID too, so a request for the old number can still report on the message.
 
+var errUnchangedEdit = errors.New("the payload and the metadata are unchanged; change one of them, or go back to the message to deliver it as it is")
+
 // editHandler returns the handler that replays or requeues a dead message with a new payload or metadata.
 //
 // The handler validates the form, saves the edit through the store, invalidates the cached counts and logs the edit.
@@ -40,14 +42,18 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		if err != nil {
+		if errors.Is(err, errMessageNotFound) {
 			c.writeQueryError(ctx, w, r, a, err)
+			return
+		}
+		if err != nil {
+			c.rejectUnreadEdit(ctx, w, r, a, b, seq, err)
 			return
 		}
 
 		change, note, err := c.prepareEdit(d, r, a)
 		if err != nil {
-			c.rejectEdit(w, r, a, b, d, err)
+			c.rejectEdit(w, r, a, b, d, http.StatusBadRequest, err.Error())
 			return
 		}
 
@@ -60,7 +66,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		extendWriteDeadline(w)
 		changed, err := saveEdit(r.Context(), seq, change)
 		if errors.Is(err, outboxstore.ErrInvalid) {
-			c.rejectEdit(w, r, a, b, d, err)
+			c.rejectEdit(w, r, a, b, d, http.StatusBadRequest, err.Error())
 			return
 		}
 
@@ -81,8 +87,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		if err != nil {
 			logEditFailed.Log(c.cfg.Logger, err, fields)
-			c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error",
-				"The edit could not be saved. See the log for the error.")
+			c.rejectEdit(w, r, a, b, d, http.StatusServiceUnavailable, "The edit could not be saved. See the log for the error.")
 			return
 		}
 		logEdited.Log(c.cfg.Logger, fields)
@@ -128,6 +133,9 @@ func (c *console) prepareEdit(d messageDetail, r *http.Request, a Access) (chang
 		}
 	}
 
+	if change.Payload == nil && change.Metadata == nil {
+		return inbox.Edit{}, "", errUnchangedEdit
+	}
 	if err := change.Validate(); err != nil {
 		return inbox.Edit{}, "", err
 	}

@@ -1,6 +1,8 @@
 package console
 
 import (
+	"context"
+	"fmt"
 	"html/template"
 	"net/http"
 	"strings"
@@ -45,15 +47,15 @@ func (c *console) newEditForm(d messageDetail) editForm {
 // skipsJSONCheck reports whether the user chose to skip the JSON check.
 func skipsJSONCheck(r *http.Request) bool { return r.PostForm.Get("force") == "1" }
 
-// rejectEdit responds to an invalid edit. It shows the form again with the submitted text, so that
+// rejectEdit responds to an edit that was invalid or could not be saved. It shows the form again with the submitted text, so that
 // the user's changes are not lost.
-func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d messageDetail, problem error) {
-	const title = "Nothing was changed."
+func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d messageDetail, status int, problem string) {
+	title := rejectionTitle(status)
 
 	// The message has left the dead state since the form was loaded. It can no longer be edited, so show only the
 	// error.
 	if d.State != "dead" {
-		c.writeError(w, r, a, http.StatusBadRequest, title, problem.Error())
+		c.writeError(w, r, a, status, title, problem)
 		return
 	}
 
@@ -67,11 +69,38 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 		form.Metadata = r.PostForm.Get("metadata")
 	}
 
-	c.render(w, r, a, http.StatusBadRequest, "message", title, map[string]any{
+	c.render(w, r, a, status, "message", title, map[string]any{
 		"Box":     b.name,
 		"Message": d,
 		"Form":    form,
-		"Problem": problem.Error(),
+		"Problem": problem,
+	})
+}
+
+// rejectUnreadEdit responds to an edit of a message that could not be read. The form is built from the submitted
+// fields alone. ctx must be the context of the query that failed with err.
+func (c *console) rejectUnreadEdit(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access, b *box, seq int64, err error) {
+	c.logQueryError(ctx, err)
+	status, why := c.describeQueryError(ctx, err)
+
+	var d messageDetail
+	d.Seq = seq
+
+	form := editForm{
+		URL:              template.URL(fmt.Sprintf("%s/%d/edit?%s", b.name, seq, r.URL.Query().Encode())),
+		Payload:          r.PostForm.Get("payload"),
+		Metadata:         r.PostForm.Get("metadata"),
+		Editable:         r.PostForm.Has("payload"),
+		MetadataEditable: r.PostForm.Has("metadata"),
+		JSON:             skipsJSONCheck(r), // the checkbox is shown only to retain its tick
+		Force:            skipsJSONCheck(r),
+	}
+
+	c.render(w, r, a, status, "message", "Nothing was changed.", map[string]any{
+		"Box":     b.name,
+		"Message": d,
+		"Form":    form,
+		"Problem": why,
 	})
 }
 

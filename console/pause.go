@@ -11,92 +11,136 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // This file serves the requests that pause and resume a consumer or an outbox topic. The name of an outbox pause
-// is a pattern: a topic, or a prefix followed by "*". pauses.go reads the existing pauses for display.
+// is a pattern: a topic, or a prefix followed by "*". pause_form.go has the form, and pauses.go reads the
+// existing pauses for display.
 
-// servePauseForm serves the page that asks for the reason and the duration of a consumer's pause. It changes nothing;
-// the form is submitted to pauseHandler.
-func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Access) {
-	name := r.URL.Query().Get("name")
-	if !c.validatePauseOrRespond(w, r, a, c.inbox, name) {
-		return
-	}
-
-	c.writePage(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
-}
-
-// pauseHandler returns the handler that pauses a consumer or an outbox topic, and records the request in the audit
-// log. For the outbox, the result page warns if no stored message matches the topic or prefix.
+// pauseHandler returns the handler that starts or changes the pause of a consumer or an outbox topic, and records the
+// request in the audit log. After any error, it shows the form again.
 func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		p := inbox.Pause{
-			Name:   r.PostForm.Get("name"),
-			By:     a.User,
-			Reason: inbox.Clean(strings.TrimSpace(r.PostForm.Get("reason")), inbox.MaxID),
-		}
-		note := "Its handlers stop starting within 5 s. Running handlers finish."
-		if b == c.outbox {
-			p.Name = strings.TrimSpace(p.Name) // a topic is typed by hand; a consumer's name comes from a link, and is exact
-			note = "Forwarders stop publishing it within 5 s. Its messages wait in the outbox."
-		}
-
-		if !c.validatePauseOrRespond(w, r, a, b, p.Name) {
+		form := c.parsePauseForm(b, r.PostForm)
+		if problem := c.pauseNameProblem(b, form.Name); problem != "" {
+			c.rejectPause(w, r, a, b, form, http.StatusBadRequest, problem)
 			return
 		}
 
-		lengthText := strings.TrimSpace(r.PostForm.Get("for"))
-		length, err := parsePauseLength(lengthText)
+		length, err := form.length()
 		if err != nil {
-			c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", "The duration "+err.Error()+".")
+			c.rejectPause(w, r, a, b, form, http.StatusBadRequest, err.Error())
 			return
 		}
 
-		result := "is paused"
-		audited := watermill.LogFields{"name": p.Name, "reason": p.Reason}
-		if length > 0 {
-			p.Until = time.Now().Add(length)
-			result += " for " + lengthText
-			audited["for"] = length.String()
+		apply := c.startPause
+		if form.Version != "" {
+			apply = c.amendPause
 		}
 
 		extendWriteDeadline(w)
-		changed, err := c.storeOf(b).Pause(r.Context(), p)
+		outcome, changed, err := apply(r.Context(), a, b, form, length)
+
+		audited := watermill.LogFields{"name": form.Name, "reason": form.Reason}
+		if length > 0 {
+			audited["for"] = length.String()
+		}
+
+		if errors.Is(err, pauses.ErrOutdated) {
+			c.auditOneAndInvalidate(a, "pause", b, audited, changed, nil) // a refusal is not a failure
+			c.rejectPause(w, r, a, b, form, http.StatusConflict,
+				"The pause has ended or changed since the form was loaded. Check the form, and submit it again.")
+			return
+		}
+
 		c.auditOneAndInvalidate(a, "pause", b, audited, changed, err)
-
-		if !changed {
-			result = "was already paused"
-			note = "The existing pause and its reason were not changed."
-			if length > 0 {
-				note += " To shorten it, resume it first."
-			}
+		if err != nil {
+			status, why := c.describeChangeError(err)
+			c.rejectPause(w, r, a, b, form, status, why)
+			return
 		}
 
-		if b == c.outbox && err == nil && c.lacksTopic(r.Context(), p.Name) {
-			note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
-		}
-
-		c.writeOutcome(w, r, a, "Pause", c.pauseOutcome(b, p.Name, result, note), err)
+		c.writeOutcome(w, r, a, "Pause", outcome)
 	}
 }
 
-// parsePauseLength parses the duration of a pause. It returns 0 for empty text, which means that the pause has no end.
-func parsePauseLength(text string) (time.Duration, error) {
-	if text == "" {
-		return 0, nil
+// startPause applies the form of a new pause. Its user has seen no existing pause, so the store's rule applies: the
+// later end wins. For the outbox, the result warns if no stored message matches the topic or prefix.
+func (c *console) startPause(
+	ctx context.Context, a Access, b *box, form pauseForm, length time.Duration,
+) (outcome outcomeView, changed bool, err error) {
+	existing, err := c.currentPause(ctx, b, form.Name)
+	if err != nil {
+		return outcome, false, err
 	}
 
-	// A shorter pause could end before it is stored, which the page would report as "already paused".
-	length, err := timeutil.ParseAge(text)
-	if err != nil || length < time.Second {
-		return 0, errors.New("must be at least a second, such as 90s, 30m, 2h or 1d; leave it empty for a pause without an end")
+	// Extending a pause replaces its reason, which an empty field must not delete.
+	p := inbox.Pause{Name: form.Name, By: a.User, Reason: form.showing(existing).Reason}
+	result := "is paused"
+	if length > 0 {
+		p.Until = time.Now().Add(length)
+		result += " for " + timeutil.FormatDuration(length)
 	}
 
-	return length, nil
+	changed, err = c.storeOf(b).Pause(ctx, p)
+	if err != nil {
+		return outcome, false, err
+	}
+
+	switch {
+	case !changed:
+		outcome = c.pauseOutcome(b, p.Name, "was already paused", "The existing pause lasts at least as long, so nothing was changed.")
+		outcome.Back = b.name + "/pause?" + string(queryString("name", p.Name))
+		outcome.Label = "Change the existing pause …"
+	case existing != nil && !existing.Until.IsZero():
+		outcome = c.pauseOutcome(b, p.Name, result, "This extends the existing pause, which was to end at "+formatUTC(existing.Until)+".")
+	case b == c.outbox:
+		outcome = c.pauseOutcome(b, p.Name, result, "Forwarders stop publishing it within 5 s. Its messages wait in the outbox.")
+	default:
+		outcome = c.pauseOutcome(b, p.Name, result, "Its handlers stop starting within 5 s. Running handlers finish.")
+	}
+
+	if b == c.outbox && c.lacksTopic(ctx, p.Name) {
+		outcome.Note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
+	}
+
+	return outcome, changed, nil
+}
+
+// amendPause applies the form of an existing pause. The stores cannot shorten a pause without resuming it, so this
+// function writes through their table of pauses.
+func (c *console) amendPause(
+	ctx context.Context, a Access, b *box, form pauseForm, length time.Duration,
+) (outcome outcomeView, changed bool, err error) {
+	p, changed, err := pauses.NewTable(b.unitOfWork, storage.Box(b.name)).Amend(ctx, pauses.Amendment{
+		Name:    form.Name,
+		Version: form.Version,
+		By:      a.User,
+		Reason:  form.Reason,
+		Length:  length,
+		Endless: form.Endless,
+	})
+	if err != nil {
+		return outcome, false, err
+	}
+
+	end := "it is resumed"
+	if !p.Until.IsZero() {
+		end = p.Until.UTC().Format(time.DateTime) + " UTC"
+	}
+
+	if !changed {
+		return c.pauseOutcome(b, p.Name, "is still paused until "+end, "The form had no changes, so nothing was changed."), false, nil
+	}
+
+	note := "The pause has no reason."
+	if p.Reason != "" {
+		note = "Reason: " + p.Reason
+	}
+	return c.pauseOutcome(b, p.Name, "is paused until "+end, note), true, nil
 }
 
 // lacksTopic reports whether the outbox is known to have no message that the pattern matches.
@@ -131,13 +175,19 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		name := r.PostForm.Get("name")
-		if !c.validatePauseOrRespond(w, r, a, b, name) {
+		if problem := c.pauseNameProblem(b, name); problem != "" {
+			c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", problem)
 			return
 		}
 
 		extendWriteDeadline(w)
 		changed, err := c.storeOf(b).Resume(r.Context(), name)
 		c.auditOneAndInvalidate(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
+		if err != nil {
+			status, why := c.describeChangeError(err)
+			c.writeError(w, r, a, status, "Resume", why)
+			return
+		}
 
 		result := "was resumed"
 		note := "Its handlers start again within a few seconds."
@@ -149,38 +199,20 @@ func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request,
 			note = "Publishing continues within 5 s, unless another pause matches the topic."
 		}
 
-		c.writeOutcome(w, r, a, "Resume", c.pauseOutcome(b, name, result, note), err)
+		c.writeOutcome(w, r, a, "Resume", c.pauseOutcome(b, name, result, note))
 	}
 }
 
-// validatePauseOrRespond reports whether name is well formed for a pause in b: a consumer name for the inbox, or a
-// topic pattern for the outbox. It does not check that the name is in use. If the name is invalid, it responds with an
-// error page.
-func (c *console) validatePauseOrRespond(w http.ResponseWriter, r *http.Request, a Access, b *box, name string) bool {
-	subject := "The consumer name "
-	fault := rowformat.ConsumerProblem(name)
+// pausedKind returns the word for what a pause in b stops.
+func (c *console) pausedKind(b *box) string {
 	if b == c.outbox {
-		subject = "The pause "
-		fault = storage.OnlyTopics(name).Problem()
-		if name == "" {
-			fault = `has no topic; enter a topic, or a prefix such as "orders.*"`
-		}
+		return "Topic"
 	}
-
-	if fault != "" {
-		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", subject+fault+".")
-		return false
-	}
-
-	return true
+	return "Consumer"
 }
 
 // pauseOutcome returns the result page of Pause or Resume. result completes the sentence "Consumer
 // “name” ...".
 func (c *console) pauseOutcome(b *box, name, result, note string) outcomeView {
-	kind := "Consumer"
-	if b == c.outbox {
-		kind = "Topic"
-	}
-	return outcomeView{Result: fmt.Sprintf("%s “%s” %s.", kind, name, result), Note: note, Label: "Back to the overview"}
+	return outcomeView{Result: fmt.Sprintf("%s “%s” %s.", c.pausedKind(b), name, result), Note: note, Label: "Back to the overview"}
 }

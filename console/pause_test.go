@@ -18,8 +18,11 @@ func TestF1_F2_ConsolePausesForADuration(t *testing.T) {
 				return b.post(t, box+"/pause", status, "name", "billing", "for", length)
 			}
 
-			for _, invalid := range []string{"0", "-5m", "30", "soon", "1ns", "99999d"} {
-				require.Contains(t, pause(http.StatusBadRequest, invalid), "The duration must be at least a second")
+			for invalid, problem := range map[string]string{
+				"0": "at least a second", "1ns": "at least a second", "99999d": "36500", "2000000h": "36500",
+				"-5m": "invalid", "30": "invalid", "soon": "invalid",
+			} {
+				require.Contains(t, matches(`role="alert">([^<]+)`, pause(http.StatusBadRequest, invalid))[0], problem, invalid)
 			}
 
 			require.Contains(t, pause(http.StatusOK, " 30m "), "“billing” is paused for 30m.")

@@ -2,20 +2,18 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // rescheduleHandler returns the handler that changes the due time of a message, and records the request in the audit
-// log. If the typed time is invalid, it shows the form again with that text and the problem.
+// log. After an error, it shows the form again with the typed time and the problem.
 func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		seq, err := parseMessageNumber(r)
@@ -24,14 +22,9 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 			return
 		}
 
-		input := r.PostForm.Get("due")
-		due, err := parseDue(input, time.Now())
+		due, err := parseDue(r.PostForm.Get("due"), time.Now())
 		if err != nil {
-			c.render(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
-				"Self":    fmt.Sprintf("%s/%d", b.name, seq),
-				"Due":     inbox.Clean(input, inbox.MaxID),
-				"Problem": inbox.Clean(err.Error(), maxProblemBytes),
-			})
+			c.rejectReschedule(w, r, a, b, seq, http.StatusBadRequest, err.Error())
 			return
 		}
 
@@ -50,6 +43,11 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 			"due":           due.Format(time.RFC3339),
 		}
 		c.auditOneAndInvalidate(a, "reschedule", b, fields, changed, err)
+		if err != nil {
+			status, why := c.describeChangeError(err)
+			c.rejectReschedule(w, r, a, b, seq, status, why)
+			return
+		}
 
 		result := outcomeView{Result: whyUnchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
 		if whyUnchanged == "" {
@@ -61,26 +59,27 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 			result.Label = "Back to the list"
 		}
 
-		c.writeOutcome(w, r, a, "Reschedule a message", result, err)
+		c.writeOutcome(w, r, a, "Reschedule a message", result)
 	}
 }
 
-// explicitDue matches the inputs of parseTime that mean the same to every user. It excludes a time
-// without a zone, and a bare duration, which parseTime reads as an age.
-var explicitDue = regexp.MustCompile(`(?i)^(now|in\s*\d.*|.*\d:\d\d.*(z|utc|[+-]\d\d(:?\d\d)?))$`)
+// rejectReschedule shows the form of message seq again with the user's input and the problem.
+func (c *console) rejectReschedule(w http.ResponseWriter, r *http.Request, a Access, b *box, seq int64, status int, problem string) {
+	c.render(w, r, a, status, "reschedule", rejectionTitle(status), map[string]any{
+		"Self":    fmt.Sprintf("%s/%d", b.name, seq),
+		"Due":     inbox.Clean(r.PostForm.Get("due"), inbox.MaxID),
+		"Problem": inbox.Clean(problem, maxProblemBytes),
+	})
+}
 
 // parseDue parses a new due time. It rejects a time in the past, because a mistyped date would
 // otherwise deliver the message immediately.
 func parseDue(input string, now time.Time) (time.Time, error) {
-	input = strings.TrimSpace(input)
-	due, _, err := parseTime(input, now.UTC())
-
-	// A later year cannot be written in RFC 3339.
-	valid := err == nil && explicitDue.MatchString(input) && due.Year() <= 9999
-	if !valid {
-		return due, errors.New(`the due time must be a valid date and time with a time zone, such as "2026-01-31 14:30 UTC" or ` +
-			`"2026-01-31 16:30 +02:00"; you can also enter "in 2h" or "now"`)
+	parsed, err := timeutil.ParseDue(input)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("invalid due time %q: %w", inbox.Clean(input, maxQuotedBytes), err)
 	}
+	due := parsed.Resolve(now)
 
 	// Allow a minute, so that the current time is accepted when it is typed without seconds.
 	if due.Before(now.Add(-time.Minute)) {

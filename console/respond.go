@@ -64,15 +64,25 @@ func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r 
 		c.writeError(w, r, a, http.StatusNotFound, "Message "+seq+" was not found.",
 			"A message gets a new number when it is replayed or requeued. Search for it by message ID.")
 	case timedOut(ctx, err):
-		c.writeError(w, r, a, http.StatusGatewayTimeout, "Database timeout",
-			"The database did not respond within "+c.cfg.Timeout.String()+". Try again. If this repeats, check the database.")
-	case c.isSetupError(err):
-		logReadFailed.Log(c.cfg.Logger, err, nil)
-		c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error", setupRemedy)
+		status, why := c.describeQueryError(ctx, err)
+		c.writeError(w, r, a, status, "Database timeout", why)
 	default:
 		logReadFailed.Log(c.cfg.Logger, err, nil)
-		c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error", "A query failed. See the log for the error.")
+		status, why := c.describeQueryError(ctx, err)
+		c.writeError(w, r, a, status, "Database error", why)
 	}
+}
+
+// describeQueryError returns the HTTP status and the explanation for a query that ran with ctx and failed with err.
+func (c *console) describeQueryError(ctx context.Context, err error) (status int, why string) {
+	switch {
+	case timedOut(ctx, err):
+		return http.StatusGatewayTimeout,
+			"The database did not respond within " + c.cfg.Timeout.String() + ". Try again. If this repeats, check the database."
+	case c.isSetupError(err):
+		return http.StatusServiceUnavailable, setupRemedy
+	}
+	return http.StatusServiceUnavailable, "A query failed. See the log for the error."
 }
 
 // maxProblemBytes limits the explanation on an error page, which can quote the request.

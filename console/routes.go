@@ -10,7 +10,7 @@ import (
 )
 
 // routes returns the console's routes, each with the permission that it requires. Static files
-// require none.
+// require none. Every POST route goes through [console.submittedOnce], which parses its form.
 func (c *console) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", c.requirePermission(maySee, c.serveOverview))
@@ -21,11 +21,6 @@ func (c *console) routes() http.Handler {
 	mux.Handle("GET /erase", c.requirePermission(mayErase, c.serveEraseForm))
 	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.submittedOnce(c.serveEraseDryRun)))
 	mux.Handle("POST /erase", c.requirePermission(mayErase, c.submittedOnce(c.serveErase)))
-
-	if c.inbox != nil {
-		// The permission to replay also covers pausing, resuming and rescheduling.
-		mux.Handle("GET /inbox/pause", c.requirePermission(mayReplay, c.servePauseForm))
-	}
 
 	for _, b := range []*box{c.inbox, c.outbox} {
 		if b == nil {
@@ -39,7 +34,10 @@ func (c *console) routes() http.Handler {
 		// A GET of the edit URL only redirects to the message's page, so it needs no permission to edit.
 		mux.Handle("GET /"+b.name+"/{seq}/edit", c.requirePermission(maySee, c.editReloadHandler(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/edit", c.requirePermission(mayEdit, c.submittedOnce(c.editHandler(b))))
+
+		// The permission to replay also covers pausing, resuming and rescheduling.
 		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.requirePermission(mayReplay, c.submittedOnce(c.rescheduleHandler(b))))
+		mux.Handle("GET /"+b.name+"/pause", c.requirePermission(mayReplay, c.pauseFormHandler(b)))
 		mux.Handle("POST /"+b.name+"/pause", c.requirePermission(mayReplay, c.submittedOnce(c.pauseHandler(b))))
 		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.submittedOnce(c.resumeHandler(b))))
 	}

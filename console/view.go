@@ -92,7 +92,10 @@ func formatRelativeTime(now, at time.Time) string {
 	case at.IsZero():
 		return "–"
 	case d < -time.Second:
-		return "in " + formatDuration(-d)
+		// Rounding down would show a message that was just scheduled for 3 days as due "in 2 d".
+		wait := at.Sub(now)
+		unit, _ := largestUnit(wait)
+		return "in " + formatDuration(wait.Round(unit))
 	case d < time.Second:
 		return "now"
 	default:
@@ -100,22 +103,23 @@ func formatRelativeTime(now, at time.Time) string {
 	}
 }
 
+// largestUnit returns the largest unit of time that d reaches, from seconds to days.
+func largestUnit(d time.Duration) (size time.Duration, name string) {
+	switch {
+	case d >= 24*time.Hour:
+		return 24 * time.Hour, "d"
+	case d >= time.Hour:
+		return time.Hour, "h"
+	case d >= time.Minute:
+		return time.Minute, "min"
+	}
+	return time.Second, "s"
+}
+
 // formatDuration formats a duration in its largest unit, rounded down.
 func formatDuration(d time.Duration) string {
-	for _, unit := range []struct {
-		size time.Duration
-		name string
-	}{
-		{24 * time.Hour, "d"},
-		{time.Hour, "h"},
-		{time.Minute, "min"},
-	} {
-		if d >= unit.size {
-			return fmt.Sprintf("%d %s", d/unit.size, unit.name)
-		}
-	}
-
-	return fmt.Sprintf("%d s", d/time.Second)
+	size, name := largestUnit(d)
+	return fmt.Sprintf("%d %s", d/size, name)
 }
 
 // formatUTC formats a time for display, in UTC. It returns "" for the zero time.
