@@ -265,14 +265,14 @@ func TestF5_OutboxEraseFollowsARequeuedRow(t *testing.T) {
 
 func TestF5_OutboxDryRunOnlyReads(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		newOutboxRig(t, s).add(outboxPersonal("a", "acme", outboxMarker))
+		seq := newOutboxRig(t, s).add(outboxPersonal("a", "acme", outboxMarker))
 		outboxAttempt(t, s, "outbox", "orders", "a", "acme", outboxMarker)
 		db, err := sql.Open("sqlite", s.dsn+"&_pragma=query_only(1)")
 		require.NoError(t, err)
 		defer func() { require.NoError(t, db.Close()) }()
 		result, err := outboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)).Erase(t.Context(), inbox.Erasure{Tenant: "acme", DryRun: true})
 		require.NoError(t, err)
-		listed := []inbox.UnfinishedMessage{{State: inbox.StateStaged, Topic: "orders", MessageID: "a", Seq: 1}}
+		listed := []inbox.UnfinishedMessage{{State: inbox.StateStaged, Topic: "orders", MessageID: "a", Seq: seq}}
 		require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1, Unfinished: listed}, result)
 	}, "sqlite")
 }
