@@ -102,7 +102,7 @@ func TestE8_FoldCopyEditAndReload(t *testing.T) {
 	p.do(chromedp.SendKeys(chromedp.CSS("textarea[name=payload]"), kb.Enter), chromedp.Click(chromedp.CSS(".edit button")), ready("[role=status]"))
 	require.Contains(t, p.text(), "Message plain was edited and replayed.")
 
-	p.do(chromedp.Reload(), ready(".findings .s-pending"))
+	p.do(chromedp.Reload(), chromedp.WaitReady(`//h1[.="Nothing was changed."]`))
 	require.Contains(t, p.text(), "This request changed nothing.")
 
 	p.fits("edit-reloaded")
