@@ -208,7 +208,7 @@ func TestF5_ConsoleErases(t *testing.T) {
 		}
 
 		question = b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme")
-		require.Contains(t, question, "There is no data to erase")
+		require.Contains(t, question, "Nothing matched")
 		require.Regexp(t, `action="[^"]*erase"`, question, "processed messages may still need their marks")
 
 		b.post(t, "erase", http.StatusOK, "tenant", "acme", "typed", "erase")
