@@ -23,7 +23,7 @@ func withDeadMessages(t *testing.T) environment {
 
 // textFilters lists the filters of the lists and the bulk commands that take text.
 var textFilters = map[string][]string{
-	"inbox":  {"consumer", "topic", "error", "group"},
+	"inbox":  {"consumer", "topic", "tenant", "error", "group"},
 	"outbox": {"topic", "tenant", "ordering-key", "error", "group"},
 }
 
@@ -207,4 +207,15 @@ func TestBulkCommandsPrintTheirFilters(t *testing.T) {
 	}
 
 	require.Contains(t, e.run(t, "outbox", "discard", "-y", "--topic", "b", "--older-than", "0").stderr, `target="--older-than=0s --topic=b"`)
+}
+
+func TestTenantOmitsFailureRecords(t *testing.T) {
+	e := inboxInEveryState(t)
+	e.exec(t, `UPDATE inbox_stored SET tenant_id = 'acme' WHERE seq = 5`)
+
+	r := e.expect(t, "inbox list --state retrying --tenant acme", exitOK, "m5", "--tenant omits the retrying messages")
+	require.NotContains(t, r.stdout, "redelivered")
+
+	e.expect(t, "inbox list --tenant acme", exitOK, "No dead messages match, but some messages are retrying")
+	e.expect(t, "inbox list --state failing --tenant acme", exitUsage, "--tenant cannot be used with --state failing")
 }

@@ -181,7 +181,6 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 	out := environments["outbox"]
 	require.JSONEq(t, `{"asked": 2, "changed": 0}`, out.run(t, "outbox", "requeue", "6", "3", "6", "--yes", "--json").stdout)
 	require.Equal(t, exitUsage, out.run(t, "outbox", "discard", "2").code, "--yes is missing")
-	require.Contains(t, in.run(t, "inbox", "show", "2").stderr, "Message 2 is scheduled")
 	require.Equal(t, result{exitFailed, "", "Message 9999 was not found.\n" + renumbered}, in.run(t, "inbox", "show", "9999"))
 	require.Equal(t, result{exitFailed, "", "Message 9999 was not found.\n" + renumbered}, out.run(t, "outbox", "show", "9999"))
 }

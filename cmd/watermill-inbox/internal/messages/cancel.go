@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
@@ -88,6 +89,7 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 type amendment struct {
 	box              messageBox
 	store            controlStore
+	messages         *operator.Box
 	verb, participle string    // "cancel" and "canceled", or "reschedule" and "rescheduled"; verb also selects the action
 	due              time.Time // the new due time, which confirm sets; zero for cancel
 }
@@ -113,7 +115,7 @@ func cancelOrReschedule(
 		}
 
 		printFilters(app, cmd)
-		a := amendment{box: b, store: b.store(db), verb: "cancel", participle: "canceled"}
+		a := amendment{box: b, store: b.store(db), messages: b.open(db), verb: "cancel", participle: "canceled"}
 		if due != nil {
 			a.verb = "reschedule"
 			a.participle = "rescheduled"
@@ -132,7 +134,7 @@ func cancelOrReschedule(
 // which both versions share, so it would change the new version instead. The same goes for a message whose ID a
 // different message has taken.
 func (t amendmentTarget) canPassToStore() bool {
-	return t.finding.State != "" && !t.isOriginalVersion && !t.isDisplaced
+	return t.finding.State != "" && t.row.OwnsID()
 }
 
 // confirm lists the messages with their states, and asks for confirmation. For reschedule, it also sets a.due to the
@@ -226,8 +228,9 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 			return j, false, err
 		}
 
-		// Canceling a canceled message succeeds, but changes nothing.
-		changed = result.InTime && before != inbox.StateCanceled
+		// Canceling a canceled message succeeds, but changes nothing. Neither does a reschedule to the same time.
+		keepsDueTime := a.verb == "reschedule" && t.finding.At.Equal(a.due)
+		changed = result.InTime && before != inbox.StateCanceled && !keepsDueTime
 		if changed {
 			const messagesChanged = 1
 			app.Audit(a.box.name+" "+a.verb, t.consumerOrTopic+" "+t.messageID, messagesChanged)
@@ -235,7 +238,7 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 
 		// Read the message again, into t.finding, to describe it. If that fails, the result of the change is still
 		// valid. The finding from before the change is then cleared, so that describe uses the result's state instead.
-		if _, err := t.loadFinding(ctx, a.store, result.State); err != nil {
+		if _, err := t.loadFinding(ctx, a.messages, result.State); err != nil {
 			app.Notef("%v", err)
 			t.finding = inbox.Finding{}
 		}
@@ -273,9 +276,9 @@ func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, chang
 	switch {
 	case result.State == "":
 		return "not found"
-	case t.isOriginalVersion:
+	case t.row.IsOriginal():
 		return "not " + a.participle + ", because this is the original version of an edited message"
-	case t.isDisplaced && result.State != inbox.StateDead:
+	case t.row.Displaced && result.State != inbox.StateDead:
 		return "not " + a.participle + ", because " + msgstate.DisplacedRetry
 	case changed && a.verb == "cancel":
 		return state

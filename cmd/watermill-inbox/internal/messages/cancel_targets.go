@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
 // This file resolves the arguments of cancel and reschedule, which are called amendments, into targets. Users select
@@ -22,8 +23,8 @@ import (
 type amendmentTarget struct {
 	seq                        int64 // 0 if the message was selected by ID
 	consumerOrTopic, messageID string
-	isOriginalVersion          bool // the row is the original version of an edited message
-	isDisplaced                bool // a different message has taken the row's ID
+	// row is the status of the row seq. For a message that was selected by ID, it is the zero value, which owns its ID.
+	row operator.Row
 	// finding is the state of the message. Its State is empty if the message was not found.
 	finding inbox.Finding
 }
@@ -88,13 +89,16 @@ func (s *amendmentSelection) resolveTargets(
 	db *database.DB,
 	b messageBox,
 ) (targets []amendmentTarget, err error) {
+	box := b.open(db)
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(s.seqs))) {
-		t, err := b.targetOfNumber(ctx, db, seq)
+		row, err := box.Status(ctx, seq)
 		if err != nil {
 			return nil, fmt.Errorf("read message %d: %w", seq, err)
 		}
 
-		if err := t.rejectIfAlsoID(ctx, b.store(db)); err != nil {
+		// If there is no such row, the target's messageID is empty.
+		t := amendmentTarget{seq: seq, consumerOrTopic: row.ConsumerOrTopic(), messageID: row.MessageID, row: row}
+		if err := t.rejectIfAlsoID(ctx, box); err != nil {
 			return nil, err
 		}
 
@@ -114,7 +118,7 @@ func (s *amendmentSelection) resolveTargets(
 		// loadFinding fills t.finding, and t.consumerOrTopic if the user gave no name and only one consumer or topic
 		// has the ID.
 		const noPreferredState = ""
-		namesWithID, err := t.loadFinding(ctx, b.store(db), noPreferredState)
+		namesWithID, err := t.loadFinding(ctx, box, noPreferredState)
 		if err != nil {
 			return nil, err
 		}
@@ -134,9 +138,9 @@ func (s *amendmentSelection) resolveTargets(
 
 // rejectIfAlsoID returns a usage error if t's number is the ID of another message, because the user
 // may have meant that message.
-func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore) error {
+func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, box *operator.Box) error {
 	number := strconv.FormatInt(t.seq, 10)
-	found, err := findWithoutReused(ctx, store, inbox.Lookup{MessageID: number})
+	found, err := box.Find(ctx, inbox.Lookup{MessageID: number})
 	if err != nil {
 		return err
 	}
@@ -159,13 +163,13 @@ func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore)
 // One consumer or topic can have several findings. loadFinding takes one with the state prefer, or else the first.
 // After a change, the caller passes the state that the store reported, so that the description agrees with the result.
 func (t *amendmentTarget) loadFinding(
-	ctx context.Context, store controlStore, prefer inbox.State,
+	ctx context.Context, box *operator.Box, prefer inbox.State,
 ) (names []string, err error) {
 	if t.messageID == "" {
 		return nil, nil
 	}
 
-	found, err := findWithoutReused(ctx, store, inbox.Lookup{MessageID: t.messageID})
+	found, err := box.Find(ctx, inbox.Lookup{MessageID: t.messageID})
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", t.label(), err)
 	}
@@ -175,7 +179,7 @@ func (t *amendmentTarget) loadFinding(
 	// An edited message shares its ID with its saved original versions. If t is such a version, or a different
 	// message has taken its ID, keep only its own row. Otherwise drop the original versions, which have StateEdited.
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
-		if t.isOriginalVersion || t.isDisplaced {
+		if !t.row.OwnsID() {
 			return f.Seq != t.seq
 		}
 		return f.State == inbox.StateEdited

@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -33,8 +34,8 @@ type editor struct {
 	// never applies it, but borrows its wording and reports, so that both explain a message in the same way.
 	resendOperation operation
 
-	// readStatus returns the state of the row seq, and readMessage returns its message. Both only read.
-	readStatus  func(ctx context.Context, db *database.DB, seq int64) (rowStatus, error)
+	// messages reports the state of a row, and readMessage returns the message of the row seq.
+	messages    *operator.Box
 	readMessage func(ctx context.Context, seq int64) (*message.Message, error)
 
 	// saveEdit stores the new version of a dead message and makes it due. It changes nothing if the message is not
@@ -46,8 +47,8 @@ func inboxEditCommand(app *cli.App) *cobra.Command {
 	return editCommand(app, "inbox", "Replay a dead message with a new payload or metadata", func(db *database.DB) editor {
 		return editor{
 			verb:            "replay",
-			resendOperation: inboxReplay(db),
-			readStatus:      readInboxStatus,
+			resendOperation: inboxReplay,
+			messages:        inboxBox.open(db),
 			saveEdit:        db.Inbox.EditDead,
 			readMessage: func(ctx context.Context, seq int64) (*message.Message, error) {
 				row, err := db.Inbox.ReadDead(ctx, seq)
@@ -61,8 +62,8 @@ func outboxEditCommand(app *cli.App) *cobra.Command {
 	return editCommand(app, "outbox", "Requeue a dead message with a new payload or metadata", func(db *database.DB) editor {
 		return editor{
 			verb:            "requeue",
-			resendOperation: outboxRequeue(db),
-			readStatus:      readOutboxStatus,
+			resendOperation: outboxRequeue,
+			messages:        outboxBox.open(db),
 			saveEdit:        db.Outbox.Edit,
 			readMessage: func(ctx context.Context, seq int64) (*message.Message, error) {
 				row, err := db.Outbox.Read(ctx, seq)
@@ -188,6 +189,8 @@ type editRequest struct {
 func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed editor) error {
 	// The borrowed reports then say "edited and replayed" or "edited and requeued". ed is a copy.
 	ed.resendOperation.participle = "edited and " + ed.resendOperation.participle
+	ed.resendOperation.order.Box = ed.messages
+	ed.resendOperation.order.Seqs = []int64{r.seq}
 
 	msg, err := ed.readMessage(ctx, r.seq)
 	missing := errors.Is(err, inboxstore.ErrNoRow) || errors.Is(err, outboxstore.ErrNoRow)
@@ -197,7 +200,7 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 
 	// The inbox reports ErrNoRow also for a row that exists but is not dead, so read the status even if the message is
 	// missing.
-	status, err := ed.readStatus(ctx, db, r.seq)
+	status, err := ed.messages.Status(ctx, r.seq)
 	if err != nil {
 		return fmt.Errorf("read message %d: %w", r.seq, err)
 	}
@@ -216,7 +219,7 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 
 	// The read above does not prove that the message is dead. The outbox reads rows in any state, and the broker may
 	// have redelivered a dead inbox message.
-	if !isDead(status) {
+	if !ed.resendOperation.order.AppliesTo(status) {
 		ed.resendOperation.reportSkipped(app, status, "nothing was edited")
 
 		// No prompt follows, but a script that lacks --yes gets the same usage error as for a dead message.
@@ -236,7 +239,12 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 	}
 
 	// A "reused-" row may duplicate another message, so the user must know before sending it again.
-	ed.resendOperation.warnOfReused(app, []rowStatus{status})
+	if ed.resendOperation.order.MayRepeatEffect(status) {
+		var reused stateTally
+		reused.add(status)
+		warnOfReused(app, reused)
+	}
+
 	changes := describeEdit(r.edit, r.flags.setMetadata, r.flags.removeMetadata)
 	err = app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
 		ed.verb, r.seq, output.Clean(msg.UUID, inbox.MaxID), changes, r.edit.By)
@@ -252,12 +260,12 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 
 	// The store reports only a count, so read the state again to explain an unchanged message.
 	if result.Changed == 0 {
-		status, err = ed.readStatus(ctx, db, r.seq)
+		status, err = ed.messages.Status(ctx, r.seq)
 		if err != nil {
 			return fmt.Errorf("message %d was not edited: %w", r.seq, err)
 		}
 
-		rows := []rowStatus{status}
+		rows := []operator.Row{status}
 		ed.resendOperation.reportUnchanged(app, rows, len(rows), maxListedNumbers)
 	}
 

@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
 // InboxCommand returns the inbox command with its subcommands.
@@ -60,25 +60,20 @@ seconds by default. The messages of a paused consumer wait until it is resumed.`
 // addInboxFilterFlags defines the filter flags and returns a function that builds the filter.
 //
 // Call the function only after the command line has been parsed.
-func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
-	var f inboxstore.DeadFilter
+func addInboxFilterFlags(cmd *cobra.Command) func() operator.Filter {
+	var f operator.Filter
 	flags := cmd.Flags()
 	flags.StringVar(&f.Consumer, "consumer", "", "filter by consumer, with its service prefix, as in shop/billing")
 	flags.StringVar(&f.Topic, "topic", "", "filter by topic")
+	flags.StringVar(&f.Tenant, "tenant", "", "filter by tenant; omits messages whose tenant the inbox has not stored")
 	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
 	older := config.AgeFlag(flags, "older-than", 0,
 		"select messages that died or last failed at least this long ago, such as 36h or 7d; never matches a pending message")
-	cli.MarkFilters(flags, "consumer", "topic", "error", "group", "older-than")
+	cli.MarkFilters(flags, "consumer", "topic", "tenant", "error", "group", "older-than")
 
-	return func() inboxstore.DeadFilter {
-		f.Age = time.Duration(*older)
-
-		// If an operator gives up a message that has never failed, its stored error is NeverFailedText.
-		// "failures" displays GivenUp instead, and users copy that text into --group, so translate it back.
-		if f.Group == msgstate.GivenUp {
-			f.Group = msgstate.NeverFailedText
-		}
+	return func() operator.Filter {
+		f.MinAge = time.Duration(*older)
 		return f
 	}
 }
@@ -104,21 +99,6 @@ type editedJSON struct {
 	LastError string     `json:"last_error"`
 	EditedAt  *time.Time `json:"edited_at"`
 	By        string     `json:"by"`
-}
-
-// newEditedJSON converts the original version of an edited message. It always includes the metadata, and the payload
-// only if withPayload is set.
-func newEditedJSON(row inboxstore.EditedRow, withPayload bool) editedJSON {
-	return editedJSON{
-		Seq:         row.Seq,
-		State:       "edited",
-		Consumer:    row.Consumer,
-		messageJSON: newMessageJSON(row.Envelope, messageParts{metadata: true, payload: withPayload}),
-		Attempts:    row.Attempts,
-		LastError:   row.LastError,
-		EditedAt:    output.JSONTime(row.DiedAt), // in an EditedRow, DiedAt is the time of the edit
-		By:          row.By,
-	}
 }
 
 func newDeadJSON(row inboxstore.DeadRow, include messageParts) deadJSON {

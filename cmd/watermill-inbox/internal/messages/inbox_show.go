@@ -5,13 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
@@ -20,16 +24,11 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 
 	cmd := &cobra.Command{
 		Use:   "show NUMBER",
-		Short: "Show the details of a dead or retrying message",
+		Short: "Show the details of an inbox message",
 		Args:  requireOneNumber,
-		Long: `Show the details of an inbox message, such as its last error. To get the NUMBER of a dead or
-retrying message, run "inbox list".
-
-This command can also show the original version of an edited message. The original has its own
-number. To get that number, run "find ID".
-
-It cannot show processed or canceled messages, or messages that were stored with Accept and have
-never failed. Use the console for those.` + rawHelp,
+		Long: `Show the details of a stored inbox message in any state, such as its metadata and last error. To get
+its NUMBER, run "inbox list" or "find ID". The original version of an edited message has its own
+number.` + rawHelp,
 	}
 
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
@@ -41,126 +40,184 @@ never failed. Use the console for those.` + rawHelp,
 		}
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			// The store cannot read a message without knowing its state. ReadDead returns ErrNoRow both for a missing
-			// row and for a row that is not dead, and showNotDead tells them apart.
-			row, err := db.Inbox.ReadDead(ctx, seqs[0])
-			if errors.Is(err, inboxstore.ErrNoRow) {
-				return showNotDead(ctx, app, db, seqs[0], payload)
-			}
-			if err != nil {
-				return fmt.Errorf("read message %d: %w", seqs[0], err)
-			}
-
-			j := newDeadJSON(row, messageParts{metadata: true, payload: payload})
-			j.AttemptErrors, err = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
-			if err != nil {
-				return err
-			}
-
-			return app.Print(j, func(w io.Writer) {
-				output.Field(w, "number", j.Seq)
-				output.Field(w, "state", j.State)
-				output.Field(w, "consumer", j.Consumer)
-				j.write(w)
-				output.Field(w, "attempts", j.Attempts)
-				output.Field(w, "died at", output.Time(row.DiedAt))
-				j.AttemptErrors.write(w)
-				output.Multiline(w, "last error", msgstate.DisplayError(j.LastError))
-				j.writePayload(w)
-			})
+			return showInboxMessage(ctx, app, db, seqs[0], payload)
 		})
 	}
 
-	return withRawFlags(app, cmd, "inbox", readInboxPayload)
+	return withRawFlags(app, cmd, inboxBox)
 }
 
-// showNotDead shows an inbox message that is waiting, or the original version of an edited one. The store cannot read
-// messages in other states, so for those showNotDead prints only the state and fails the command. payload is the value
-// of --payload.
-func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
-	status, err := readInboxStatus(ctx, db, seq)
+// storedJSON is the output of "inbox show" for a message that is not dead, waiting or edited.
+type storedJSON struct {
+	Seq       int64  `json:"seq"`
+	State     string `json:"state"`      // as in the output of find
+	StateName string `json:"state_name"` // the state as text output names it
+	Consumer  string `json:"consumer"`
+	messageJSON
+	Attempts   int        `json:"attempts"`
+	LastError  string     `json:"last_error"`
+	At         *time.Time `json:"at,omitempty"` // as in the output of find
+	LeaseUntil *time.Time `json:"lease_until,omitempty"`
+}
+
+// showInboxMessage prints the inbox message with the number seq, in the state that find reports for it. payload is the
+// value of --payload.
+func showInboxMessage(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
+	m, err := readInboxMessage(ctx, db, seq, payload)
+	if errors.Is(err, operator.ErrNotFound) {
+		return reportNotFound(app, seq)
+	}
 	if err != nil {
 		return fmt.Errorf("read message %d: %w", seq, err)
 	}
-	if status.state == "" { // no row has this number
-		return reportNotFound(app, seq)
-	}
 
-	// Try ReadWaiting, and then ReadEdited. An error other than ErrNoRow is returned only if status says that the
-	// method should have found the row; isWaiting says that for ReadWaiting. Otherwise reportCannotShow's explanation
-	// of the state applies.
-	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
-	if err == nil {
-		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
-		j.AttemptErrors, err = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
+	// Attempts are looked up by consumer and ID, which both versions of an edited message share. They belong to the
+	// new version.
+	if m.finding.State != inbox.StateEdited {
+		m.content.AttemptErrors, err = readAttempts(ctx, app, db.Inbox, m.finding.Consumer, m.content.MessageID)
 		if err != nil {
 			return err
 		}
-
-		return showWaiting(app, j, waiting, status.state)
-	}
-	if status.isWaiting && !errors.Is(err, inboxstore.ErrNoRow) {
-		return fmt.Errorf("read message %d: %w", seq, err)
 	}
 
-	original, err := db.Inbox.ReadEdited(ctx, seq)
-	if err == nil {
-		j := newEditedJSON(original, payload)
-		j.Erased = status.erased
-		return showEdited(app, j)
-	}
-
-	hasOriginal := status.state == stateEdited && !status.erased
-	if hasOriginal && !errors.Is(err, inboxstore.ErrNoRow) {
-		return fmt.Errorf("read message %d: %w", seq, err)
-	}
-
-	return reportCannotShow(app, status)
+	return app.Print(m.toJSON(), m.write)
 }
 
-// reportCannotShow reports that the store cannot read a message in its state, and fails the command.
-func reportCannotShow(app *cli.App, status rowStatus) error {
-	if status.erased {
-		state := status.state
-		if state == stateEdited {
-			state = "the original version of an edited message"
+// inboxMessage is what "inbox show" has read about a message.
+type inboxMessage struct {
+	finding inbox.Finding
+	content messageJSON
+	// attempts and lastError are those of the row. The finding of a processed message has neither.
+	attempts  int
+	lastError string
+	// waiting is the row of a message that the list "waiting" includes, and otherwise nil.
+	waiting *inboxstore.WaitingRow
+}
+
+// readInboxMessage reads the message with the number seq. It returns operator.ErrNotFound if there is none.
+func readInboxMessage(ctx context.Context, db *database.DB, seq int64, payload bool) (inboxMessage, error) {
+	box := inboxBox.open(db)
+	stored, err := box.Read(ctx, seq, payload)
+	if err != nil {
+		return inboxMessage{}, err
+	}
+
+	finding, err := box.Finding(ctx, seq)
+	if err != nil {
+		return inboxMessage{}, err
+	}
+
+	m := inboxMessage{finding: finding, attempts: stored.Attempts, lastError: stored.LastError}
+	if finding.State == inbox.StateEdited {
+		m.lastError = finding.LastError // the column starts with the editor's name
+	}
+
+	include := messageParts{metadata: true, payload: payload && !stored.IsPurged()}
+	m.content = newMessageJSON(stored.Envelope(), include)
+	m.content.Erased = stored.Erased
+	m.content.Purged = stored.IsPurged()
+
+	// Only the store's row has the time of the last failure. A dead or finished message cannot be waiting.
+	mayBeWaiting := slices.Contains([]inbox.State{inbox.StateAccepted, inbox.StateWaiting, inbox.StateRunning}, finding.State)
+	if !mayBeWaiting {
+		return m, nil
+	}
+
+	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
+	if errors.Is(err, inboxstore.ErrNoRow) {
+		return m, nil
+	}
+	if err != nil {
+		return inboxMessage{}, err
+	}
+
+	m.waiting = &waiting
+	return m, nil
+}
+
+// toJSON returns the object that the message's list also has, if that is the list of dead or waiting messages.
+func (m inboxMessage) toJSON() any {
+	f := m.finding
+	switch {
+	case m.waiting != nil:
+		j := newWaitingJSON(*m.waiting, messageParts{})
+		j.messageJSON = m.content
+		return j
+
+	case f.State == inbox.StateDead:
+		return deadJSON{
+			Seq:         f.Seq,
+			State:       stateDead,
+			Consumer:    f.Consumer,
+			messageJSON: m.content,
+			Attempts:    m.attempts,
+			LastError:   m.lastError,
+			DiedAt:      output.JSONTime(f.At),
 		}
-		app.Notef("Message %d is %s, and its data was erased.", status.seq, state)
-		return cli.ErrReported
+
+	case f.State == inbox.StateEdited:
+		return editedJSON{
+			Seq:         f.Seq,
+			State:       stateEdited,
+			Consumer:    f.Consumer,
+			messageJSON: m.content,
+			Attempts:    m.attempts,
+			LastError:   m.lastError,
+			EditedAt:    output.JSONTime(f.At),
+			By:          f.By,
+		}
 	}
 
-	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`,
-		status.seq, status.state)
-	return cli.ErrReported
+	return storedJSON{
+		Seq:         f.Seq,
+		State:       string(f.State),
+		StateName:   f.StateName(),
+		Consumer:    f.Consumer,
+		messageJSON: m.content,
+		Attempts:    m.attempts,
+		LastError:   m.lastError,
+		At:          output.JSONTime(f.At),
+		LeaseUntil:  output.JSONTime(f.Until),
+	}
 }
 
-// showWaiting prints a waiting message. j is the JSON form of row. The text shows state, such as "retrying" or
-// "blocked", because j.State is "waiting" for all of these.
-func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow, state string) error {
-	return app.Print(j, func(w io.Writer) {
-		output.Field(w, "number", j.Seq)
-		output.Field(w, "state", state)
-		output.Field(w, "consumer", j.Consumer)
-		j.write(w)
-		output.Field(w, "attempts", j.Attempts)
-		output.Field(w, "due at", output.Time(row.Envelope.DueAt))
-		j.AttemptErrors.write(w)
-		output.Multiline(w, "last error", withoutPlaceholder(j.LastError))
-		j.writePayload(w)
-	})
+// write prints one field per line.
+func (m inboxMessage) write(w io.Writer) {
+	f := m.finding
+	output.Field(w, "number", f.Seq)
+	output.Field(w, "state", f.StateName())
+	output.Field(w, "consumer", f.Consumer)
+	m.content.write(w)
+	output.Field(w, "attempts", m.attempts)
+
+	label, at := inboxTimestamp(f)
+	output.Field(w, label, output.Time(at))
+	output.Field(w, "edited by", f.By)
+
+	m.content.AttemptErrors.write(w)
+	if m.waiting != nil {
+		output.Multiline(w, "last error", withoutPlaceholder(m.lastError))
+	} else {
+		output.Multiline(w, "last error", msgstate.DisplayError(m.lastError))
+	}
+
+	m.content.writePayload(w)
 }
 
-// showEdited prints the original version of an edited message.
-func showEdited(app *cli.App, j editedJSON) error {
-	return app.Print(j, func(w io.Writer) {
-		output.Field(w, "number", j.Seq)
-		output.Field(w, "state", j.State)
-		output.Field(w, "consumer", j.Consumer)
-		j.write(w)
-		output.Field(w, "attempts", j.Attempts)
-		output.Field(w, "edited at", output.Time(*j.EditedAt))
-		output.Field(w, "edited by", j.By)
-		output.Multiline(w, "last error", msgstate.DisplayError(j.LastError))
-		j.writePayload(w)
-	})
+// inboxTimestamp returns the timestamp to display for a message, with a label such as "died at".
+func inboxTimestamp(f inbox.Finding) (label string, at time.Time) {
+	switch f.State {
+	case inbox.StateRunning:
+		return "leased until", f.Until
+	case inbox.StateHandled:
+		return "processed at", f.At
+	case inbox.StateCanceled:
+		return "canceled at", f.At
+	case inbox.StateDead:
+		return "died at", f.At
+	case inbox.StateEdited:
+		return "edited at", f.At
+	}
+
+	return "due at", f.At
 }

@@ -19,7 +19,7 @@ import (
 //
 // Outbox entries are outbox objects. In "inbox show" and in the inbox lists dead, retrying, waiting
 // and failing, an entry's "state" names its object: dead, waiting, failing or edited. The other
-// inbox lists have finding objects.
+// inbox lists have finding objects. For a message in any other state, "inbox show" has a stored object.
 type listJSON[Entry any] struct {
 	Messages []Entry `json:"messages"`
 }
@@ -43,6 +43,7 @@ type messageJSON struct {
 	Payload         *string `json:"payload,omitempty"`
 	PayloadEncoding string  `json:"payload_encoding,omitempty"` // "text" or "base64"
 	Erased          bool    `json:"erased,omitempty"`
+	Purged          bool    `json:"purged,omitempty"` // a purge has deleted the data of a canceled inbox message
 	// AttemptErrors lists the last 10 failed attempts, newest first. Only show sets it.
 	AttemptErrors attemptsJSON `json:"attempt_errors,omitempty"`
 }
@@ -92,6 +93,9 @@ func newMessageJSON(e outboxstore.Envelope, include messageParts) messageJSON {
 func (m messageJSON) write(w io.Writer) {
 	if m.Erased {
 		output.Field(w, "data", "erased")
+	}
+	if m.Purged {
+		output.Field(w, "data", "purged")
 	}
 
 	output.Field(w, "topic", m.Topic)

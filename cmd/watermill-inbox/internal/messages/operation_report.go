@@ -10,35 +10,42 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
 // explainRow returns a sentence that reports the state of a skipped or unchanged row, followed by outcome.
 //
-// outcome is a clause such as "nothing was replayed". A row with an empty state does not exist, and needs no outcome.
-func (o operation) explainRow(row rowStatus, outcome string) string {
+// outcome is a clause such as "nothing was replayed". A row that does not exist needs no outcome.
+func (o operation) explainRow(row operator.Row, outcome string) string {
+	state := row.StateName()
 	switch {
-	case row.state == "":
-		return row.describe(o.requiredState) + "."
-	case o.isEligible(row):
-		return fmt.Sprintf("Message %d is still %s; %s.", row.seq, row.state, outcome)
-	case o.skipsAsAlreadyDue(row):
-		return fmt.Sprintf("Message %d is %s and already due; %s.", row.seq, row.state, outcome)
+	case !row.Exists():
+		return fmt.Sprintf("Message %d was not found.", row.Seq)
+	case o.order.AppliesTo(row):
+		return fmt.Sprintf("Message %d is still %s; %s.", row.Seq, state, outcome)
+	case o.skipsAsAlreadyDue(state):
+		return fmt.Sprintf("Message %d is %s and already due; %s.", row.Seq, state, outcome)
+	case state == o.requiredState && row.Erased:
+		return fmt.Sprintf("Message %d is %s, but its data was erased; %s.", row.Seq, state, outcome)
+	case state == stateEdited:
+		return fmt.Sprintf("Message %d is the original version of an edited message, not %s; %s.",
+			row.Seq, o.requiredState, outcome)
 	}
 
-	return row.describe(o.requiredState) + "; " + outcome + "."
+	return fmt.Sprintf("Message %d is %s, not %s; %s.", row.Seq, state, o.requiredState, outcome)
 }
 
-// skipsAsAlreadyDue reports whether o is a retry command that skips row because it is already due.
+// skipsAsAlreadyDue reports whether o is a retry command that skips a row in this state because it is already due.
 //
 // Only the retry commands have an alreadyDueHint. They apply to every retrying row whose due time is in the future, so
-// a retrying row that they skip is due. The caller must already know that o skips row.
-func (o operation) skipsAsAlreadyDue(row rowStatus) bool {
-	return o.alreadyDueHint != "" && (isDueWithoutFailure(row.state) || row.state == stateRetrying)
+// a retrying row that they skip is due. The caller must already know that o skips the row.
+func (o operation) skipsAsAlreadyDue(state string) bool {
+	return o.alreadyDueHint != "" && (isDueWithoutFailure(state) || state == stateRetrying)
 }
 
 // reportSkipped is explainSkipped for the edit command, which reads its row itself and has no skippedRows.
-func (o operation) reportSkipped(app *cli.App, row rowStatus, outcome string) {
-	o.explainSkipped(app, skippedRows{reportedSingly: []rowStatus{row}}, outcome)
+func (o operation) reportSkipped(app *cli.App, row operator.Row, outcome string) {
+	o.explainSkipped(app, skippedRows{reportedSingly: []operator.Row{row}}, outcome)
 }
 
 // explainSkipped prints the state of the first skipped rows, a count of the others, and the hints that apply.
@@ -51,27 +58,23 @@ func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome str
 		app.Notef("Also skipped: %s.", skipped.countedOnly.describe())
 	}
 
-	// Only the states of the remaining rows were recorded. The hints depend on nothing else, so one stand-in row for
-	// each state is enough.
-	rest := mapSlice(skipped.countedOnly.states, func(state string) rowStatus { return rowStatus{state: state} })
-	rows := slices.Concat(skipped.reportedSingly, rest)
-	if slices.ContainsFunc(rows, o.skipsAsAlreadyDue) {
+	states := slices.Concat(mapSlice(skipped.reportedSingly, operator.Row.StateName), skipped.countedOnly.states)
+	if slices.ContainsFunc(states, o.skipsAsAlreadyDue) {
 		app.Notef("%s", o.alreadyDueHint)
 	}
 
-	isCancelable := func(s rowStatus) bool { return isDueWithoutFailure(s.state) || s.state == stateScheduled }
-	if o.cancelHint != "" && slices.ContainsFunc(rows, isCancelable) {
+	isCancelable := func(state string) bool { return isDueWithoutFailure(state) || state == stateScheduled }
+	if o.cancelHint != "" && slices.ContainsFunc(states, isCancelable) {
 		app.Notef("%s", o.cancelHint)
 	}
 
-	o.noteRunning(app, rows)
-	o.noteRenumbering(app, rows)
+	o.noteRunning(app, states)
+	o.noteRenumbering(app, states)
 }
 
-// noteRunning prints the operation's hint for running messages, if it has one and one of rows is running.
-func (o operation) noteRunning(app *cli.App, rows []rowStatus) {
-	isRunning := func(s rowStatus) bool { return s.state == stateRunning }
-	if o.runningHint != "" && slices.ContainsFunc(rows, isRunning) {
+// noteRunning prints the operation's hint for running messages, if it has one and states includes running.
+func (o operation) noteRunning(app *cli.App, states []string) {
+	if o.runningHint != "" && slices.Contains(states, stateRunning) {
 		app.Notef("%s", o.runningHint)
 	}
 }
@@ -79,9 +82,9 @@ func (o operation) noteRunning(app *cli.App, rows []rowStatus) {
 const renumberedHint = "A message gets a new number when it is replayed or requeued. To look it up by message ID, run: watermill-inbox find ID"
 
 // noteRenumbering explains that a replayed or requeued message gets a new number. It prints this
-// hint if o applies to dead messages and one of rows was not found.
-func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
-	if o.requiredState == stateDead && slices.ContainsFunc(rows, func(row rowStatus) bool { return row.state == "" }) {
+// hint if o applies to dead messages and states includes the empty state of a row that was not found.
+func (o operation) noteRenumbering(app *cli.App, states []string) {
+	if o.requiredState == stateDead && slices.Contains(states, "") {
 		app.Notef("%s", renumberedHint)
 	}
 }
@@ -89,10 +92,10 @@ func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
 // reportUnchanged reports the n messages that the store left unchanged after the user confirmed the operation. It
 // prints the state of those in rows, and only a count for the rest.
 //
-// The store returns only a count, so findUnchanged has read the rows again, and collected up to limit that still look
+// The store returns only a count, so Order.Apply has read the rows again, and collected up to limit that still look
 // unchanged. If it found fewer than both limit and n, the missing rows look changed although this command did not
 // change them. Another process must have done so.
-func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
+func (o operation) reportUnchanged(app *cli.App, rows []operator.Row, n, limit int) {
 	for _, row := range rows {
 		app.Notef("%s", o.explainRow(row, "it was not "+o.participle))
 	}
@@ -101,18 +104,19 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 		rest := pluralize(n-len(rows), "messages")
 		if len(rows) == limit {
 			app.Notef("Also not %s: %s.", o.participle, rest)
-		} else { // findUnchanged had room for these rows, but did not find them
+		} else { // Order.Apply had room for these rows, but did not find them
 			app.Notef("Another process changed %s before this command did.", rest)
 		}
 	}
 
 	// The hint explains only a row that the store left unchanged although the operation still applies to its state.
-	if o.unchangedHint != "" && slices.ContainsFunc(rows, o.isEligible) {
+	if o.unchangedHint != "" && slices.ContainsFunc(rows, o.order.AppliesTo) {
 		app.Notef("%s", o.unchangedHint)
 	}
 
-	o.noteRunning(app, rows)
-	o.noteRenumbering(app, rows)
+	states := mapSlice(rows, operator.Row.StateName)
+	o.noteRunning(app, states)
+	o.noteRenumbering(app, states)
 }
 
 // showChanged prints the result of a bulk change, such as "2 of 3 messages replayed". changed.Skipped counts only the

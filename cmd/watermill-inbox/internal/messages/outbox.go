@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -57,8 +58,8 @@ Commands identify a message by its number, which "outbox list" and "find" show.`
 
 // addOutboxFilterFlags defines the filter flags of cmd, and returns a function that builds the filter. Call that
 // function in RunE, once the flags have been parsed.
-func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
-	var f outboxstore.Filter
+func addOutboxFilterFlags(cmd *cobra.Command) func() operator.Filter {
+	var f operator.Filter
 	flags := cmd.Flags()
 	flags.StringVar(&f.Topic, "topic", "", "filter by topic")
 	flags.StringVar(&f.Tenant, "tenant", "", "filter by tenant")
@@ -69,8 +70,8 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 		"select messages that died, were published or became due at least this long ago, such as 36h or 7d")
 	cli.MarkFilters(flags, "topic", "tenant", "ordering-key", "error", "group", "older-than")
 
-	return func() outboxstore.Filter {
-		f.Age = time.Duration(*older)
+	return func() operator.Filter {
+		f.MinAge = time.Duration(*older)
 		return f
 	}
 }

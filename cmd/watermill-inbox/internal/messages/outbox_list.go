@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,42 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
-
-// outboxSelection defines the rows that a value of "outbox list --state" selects: the stored states
-// to query, and a filter for the results.
-type outboxSelection struct {
-	states        []outboxstore.State
-	matchesStatus func(rowStatus) bool // nil keeps all rows
-}
-
-// outboxSelections maps each value of --state to its rows. The store has fewer states than users see: it reports a
-// blocked, paused or scheduled row as pending, and a canceled row as forwarded. "leased" and "forwarded" are
-// aliases of running and published. The empty stored state selects all rows.
-//
-// Unlike the other values, pending means the stored state, so it includes blocked, paused, scheduled and retrying
-// rows.
-var outboxSelections = map[string]outboxSelection{
-	stateAny:       {states: []outboxstore.State{""}},
-	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // unfiltered, because scripts rely on that
-	stateBlocked:   {states: []outboxstore.State{outboxstore.Pending}, matchesStatus: inState(stateBlocked)},
-	statePaused:    {states: []outboxstore.State{outboxstore.Pending}, matchesStatus: inState(statePaused)},
-	stateScheduled: {states: []outboxstore.State{outboxstore.Pending}, matchesStatus: inState(stateScheduled)},
-	stateRetrying:  {states: []outboxstore.State{outboxstore.Pending, outboxstore.Leased}, matchesStatus: hasFailed},
-	stateRunning:   {states: []outboxstore.State{outboxstore.Leased}},
-	"leased":       {states: []outboxstore.State{outboxstore.Leased}},
-	statePublished: {states: []outboxstore.State{outboxstore.Forwarded}, matchesStatus: inState(statePublished)},
-	"forwarded":    {states: []outboxstore.State{outboxstore.Forwarded}, matchesStatus: inState(statePublished)},
-	stateCanceled:  {states: []outboxstore.State{outboxstore.Forwarded}, matchesStatus: inState(stateCanceled)},
-	stateDead:      {states: []outboxstore.State{outboxstore.Dead}},
-	stateEdited:    {states: []outboxstore.State{outboxstore.Edited}},
-}
-
-func inState(state string) func(rowStatus) bool {
-	return func(s rowStatus) bool { return s.state == state }
-}
 
 const outboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled, edited or any"
 
@@ -89,8 +55,7 @@ is full, which is slow if few messages match.` + searchHelp,
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		name := cmp.Or(strings.ToLower(state), stateAny)
-		selection, known := outboxSelections[name]
-		if !known {
+		if !operator.HasOutboxPage(name) {
 			hint := ""
 			if strings.EqualFold(state, stateProcessed) {
 				hint = `. Only inbox messages are processed; for finished outbox messages, use --state published`
@@ -105,21 +70,17 @@ is full, which is slow if few messages match.` + searchHelp,
 		warnAboutEmptyFilters(app, cmd)
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			f := filter()
-			listPage := func(after int64, limit int) ([]outboxRow, error) {
-				f.After = after
-				f.Limit = limit
-				return selection.list(ctx, db, f)
-			}
+			p := operator.Page{Filter: filter(), After: after, Limit: limit}
+			p.Filter.State = name
 
-			// Without search flags, s is nil, and every listed row matches.
-			s := newSearcher(app, db, storage.Outbox, *query)
-			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, listPage)
+			box := outboxBox.open(db)
+			s := newSearcher(app, outboxBox, box, *query)
+			rows, err := box.OutboxPage(ctx, s.applyTo(p))
 			if err != nil {
 				return s.finishList(ctx, name, err)
 			}
 
-			list := mapSlice(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, messageParts{}) })
+			list := mapSlice(rows, func(row operator.OutboxRow) outboxJSON { return newOutboxJSON(row.Row, messageParts{}) })
 			if err := app.Print(newListJSON(list), func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
@@ -135,71 +96,9 @@ is full, which is slow if few messages match.` + searchHelp,
 	return cmd
 }
 
-// list returns the first f.Limit selected rows after f.After, in order of their numbers. The store filters by one
-// state at a time, so list reads a full page for each stored state, and merges the pages.
-func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxRow, err error) {
-	for _, state := range s.states {
-		f.State = state
-		page, err := listOutbox(ctx, db, f, s.matchesStatus)
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows, page...)
-	}
-
-	slices.SortStableFunc(rows, func(a, b outboxRow) int { return cmp.Compare(a.Seq, b.Seq) })
-
-	// Each state has its own query, so a row that a forwarder claims between two queries appears in both results.
-	rows = slices.CompactFunc(rows, func(a, b outboxRow) bool { return a.Seq == b.Seq })
-	return rows[:min(len(rows), f.Limit)], nil
-}
-
-// listOutbox returns up to f.Limit rows that match f and keep, each with its status. A nil keep accepts every row.
-// keep tests the status, which the store cannot filter by, so listOutbox reads pages until it has enough rows.
-func listOutbox(
-	ctx context.Context,
-	db *database.DB,
-	f outboxstore.Filter,
-	keep func(rowStatus) bool,
-) (rows []outboxRow, err error) {
-	limit := f.Limit
-	// keep may reject most rows, so read full pages.
-	if keep != nil {
-		f.Limit = outboxstore.MaxPage
-	}
-
-	for {
-		page, err := db.Outbox.List(ctx, f)
-		if err != nil {
-			return nil, err
-		}
-
-		withStatus, err := withOutboxStatus(ctx, db, page...)
-		if err != nil {
-			return nil, err
-		}
-
-		for _, row := range withStatus {
-			f.After = row.Seq
-			if keep != nil && !keep(row.status) {
-				continue
-			}
-
-			rows = append(rows, row)
-			if len(rows) == limit {
-				return rows, nil
-			}
-		}
-
-		if len(page) < f.Limit {
-			return rows, nil
-		}
-	}
-}
-
 // writeOutbox prints rows as a table. For a row that cannot be decoded, the last column shows the decoding error
 // (Fault) instead of the last publish error.
-func writeOutbox(w io.Writer, rows []outboxRow) {
+func writeOutbox(w io.Writer, rows []operator.OutboxRow) {
 	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
 
 	for _, row := range rows {
@@ -209,7 +108,7 @@ func writeOutbox(w io.Writer, rows []outboxRow) {
 			failure = fmt.Sprintf("edited by %s; original error: %s", row.By, failure)
 		}
 
-		state := row.status.state
+		state := row.StateName
 		if row.Erased {
 			state += ", erased"
 		}

@@ -1,21 +1,16 @@
 package messages
 
 import (
-	"cmp"
 	"context"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
 const republishWarning = `Consumers handle a message again if it is dead, discarded or retrying in their inbox, or if its
@@ -73,120 +68,48 @@ narrow. A second run also selects the messages that the first run has sent.`,
 			return cli.Usagef("--topic %s", textProblem(*topic))
 		}
 
-		selection := publishedSince{topic: *topic}
+		var start timeutil.Time
 		if hasSince {
-			if err := selection.parse(*since); err != nil {
+			start, err = parseSince(*since)
+			if err != nil {
 				return err
 			}
 		}
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			order := operator.Order{Box: outboxBox.open(db), Action: operator.Republish, Seqs: seqs}
+			if hasSince {
+				// Publication times come from the database's clock, so an age must count from that clock too.
+				now, err := order.Box.Now(ctx)
+				if err != nil {
+					return fmt.Errorf("nothing was queued for publishing: %w", err)
+				}
+				order.Filter = operator.Filter{Topic: *topic, Range: operator.TimeRange{From: start.Resolve(now)}}
+			}
+
 			republish := operation{
+				order:         order,
 				promptFormat:  "send %s again. This cannot be undone",
 				participle:    "queued for publishing",
 				requiredState: statePublished,
-				isEligible:    func(s rowStatus) bool { return s.state == statePublished && !s.erased },
-				apply:         db.Outbox.Republish,
 				warning:       republishWarning,
-				search:        newSearcher(app, db, storage.Outbox, *query),
-				readStatus: func(ctx context.Context, seq int64) (rowStatus, error) {
-					return readOutboxStatus(ctx, db, seq)
-				},
-				listPage: func(ctx context.Context, after int64) ([]rowStatus, error) {
-					// selection.list reads by publication time, so it cannot continue after a number. It returns all
-					// rows in the first call, and the empty result of the second call ends the list.
-					if after > 0 {
-						return nil, nil
-					}
-					return selection.list(ctx, db)
-				},
 			}
-
-			return runOperation(ctx, app, cmd, republish, seqs)
+			return runOperation(ctx, app, db, cmd, republish, newSearcher(app, outboxBox, order.Box, *query))
 		})
 	}
 
 	return app.WithYesFlag(cmd)
 }
 
-// publishedSince selects recently published messages.
-type publishedSince struct {
-	topic    string
-	earliest time.Time     // the earliest publication time; if --since is an age, zero until list computes it
-	age      time.Duration // zero if --since is a time
-}
-
-// parse sets s.earliest or s.age from the value of --since.
-func (s *publishedSince) parse(since string) error {
-	start, err := parseTimeFlag("--since", since, timeutil.ParseSince)
+// parseSince parses the value of --since.
+func parseSince(text string) (timeutil.Time, error) {
+	start, err := parseTimeFlag("--since", text, timeutil.ParseSince)
 	if err != nil {
-		return err
+		return start, err
 	}
 	if start.At.After(time.Now()) {
-		return cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
+		return start, cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
 	}
 
-	s.earliest = start.At
-	s.age = -start.Offset
-	return nil
-}
-
-// includes reports whether a row of outbox_finished matches --since and --topic. Canceled and erased messages, and
-// the original versions of edited messages, must not be sent, and never match.
-func (s *publishedSince) includes(row msgrow.Row) bool {
-	_, _, _, isOriginal := rowformat.ParseOriginal(row.Topic, row.LastError)
-	topicMatches := s.topic == "" || s.topic == row.Topic
-	mayBeSent := !row.Canceled() && !row.Erased && !isOriginal
-	return mayBeSent && !row.At.Before(s.earliest) && topicMatches
-}
-
-// list returns the selected rows in order of their numbers. It reads the published rows from the newest to the start
-// time, so older rows cost nothing. If --since was an age, it also sets s.earliest.
-func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
-	statements := sqlrun.New(db.UnitOfWork, "console.sql")
-
-	// outbox_finished returns the rows before a position, newest first. A position is the time at which a row was
-	// published and the row's number. cursor starts later than every row, and then holds the last row read.
-	cursor := msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}
-	for !cursor.At.Before(s.earliest) {
-		args := []any{
-			string(outboxstore.Forwarded),
-			"", // any consumer
-			"", // any topic; s.includes applies --topic
-			"", // any error
-			0,  // any age
-			cursor.At.UnixMicro(),
-			cursor.Seq,
-			outboxstore.MaxPage, // the most rows to read
-		}
-		page, err := sqlrun.Query(ctx, statements, "outbox_finished", args, msgrow.Scan)
-		if err != nil {
-			return nil, err
-		}
-
-		// The statement applies its filters after it has read a page. To tell a caller with filters where to
-		// continue, it adds a row without a state to a full page. This call has no filters, so that row only repeats
-		// the position of the last one.
-		page = slices.DeleteFunc(page, func(row msgrow.Row) bool { return row.State == "" })
-		if len(page) == 0 {
-			break
-		}
-
-		cursor = page[len(page)-1]
-
-		// If --since was an age, s.earliest is still zero. Publication times come from the database's clock, so
-		// s.earliest must too. Reading that clock takes the ID of an existing message, which the first page provides.
-		if s.earliest.IsZero() {
-			s.earliest = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
-		}
-
-		for _, row := range page {
-			if s.includes(row) {
-				selected = append(selected, rowStatus{seq: row.Seq, state: statePublished})
-			}
-		}
-	}
-
-	slices.SortFunc(selected, func(a, b rowStatus) int { return cmp.Compare(a.seq, b.seq) })
-	return selected, nil
+	return start, nil
 }

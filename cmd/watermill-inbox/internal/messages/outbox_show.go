@@ -36,8 +36,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			}
 
 			// The text output shows states such as blocked or paused, which the row alone does not reveal.
-			// withStatus has one element, for row.
-			withStatus, err := withOutboxStatus(ctx, db, row)
+			status, err := outboxBox.open(db).Status(ctx, row.Seq)
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
@@ -55,7 +54,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
-				output.Field(w, "state", withStatus[0].status.state)
+				output.Field(w, "state", status.StateName())
 				j.write(w)
 
 				if row.State != outboxstore.Edited { // the due time of an original is the time of the edit
@@ -81,14 +80,13 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 		})
 	}
 
-	return withRawFlags(app, cmd, "outbox", readOutboxPayload)
+	return withRawFlags(app, cmd, outboxBox)
 }
 
-// reportNotFound reports that no row has the number seq, and fails the command. A rowStatus without a state describes
-// itself as not found. The hint follows because a replay or requeue may have renumbered the message.
+// reportNotFound reports that no row has the number seq, and fails the command. The hint follows because a replay or
+// requeue may have renumbered the message.
 func reportNotFound(app *cli.App, seq int64) error {
-	const noWantedState = ""
-	app.Notef("%s.", rowStatus{seq: seq}.describe(noWantedState))
+	app.Notef("Message %d was not found.", seq)
 	app.Notef("%s", renumberedHint)
 	return cli.ErrReported
 }

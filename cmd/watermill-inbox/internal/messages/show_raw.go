@@ -13,18 +13,14 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
-
-// payloadReader returns the payload of message number seq.
-type payloadReader func(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error)
 
 // withRawFlags adds --raw and --output to a show command, and returns cmd. With either flag, the
 // command writes only the payload.
 //
-// It wraps cmd.RunE, which must already be set, and replaces cmd.Example. box is "inbox" or "outbox".
-func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadReader) *cobra.Command {
+// It wraps cmd.RunE, which must already be set, and replaces cmd.Example.
+func withRawFlags(app *cli.App, cmd *cobra.Command, b messageBox) *cobra.Command {
 	var raw bool
 	var file string
 	cmd.Flags().BoolVar(&raw, "raw", false, "write only the payload, byte for byte, to standard output")
@@ -32,8 +28,8 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 		"write only the payload, byte for byte, to this file; use it in PowerShell, where > can re-encode --raw")
 
 	cmd.Example = cli.Examples(
-		box+" show 17 --payload", "Show a message with its payload",
-		box+" show 17 --output fixed.json", "Save the payload, to correct it and pass it to \""+box+" edit\"",
+		b.name+" show 17 --payload", "Show a message with its payload",
+		b.name+" show 17 --output fixed.json", "Save the payload, to correct it and pass it to \""+b.name+" edit\"",
 	)
 
 	showDetails := cmd.RunE
@@ -53,7 +49,7 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 		}
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			payload, err := read(ctx, app, db, seqs[0])
+			payload, err := readStoredPayload(ctx, app, b.open(db), seqs[0])
 			if err != nil {
 				return err
 			}
@@ -99,70 +95,37 @@ func safeForTerminal(text string) bool {
 	return !strings.ContainsFunc(strings.ReplaceAll(text, "\r\n", "\n"), isUnsafe)
 }
 
-// readInboxPayload is the payloadReader of the inbox. The store has a method for each of three kinds of rows: dead,
-// waiting, and the original version of an edited message. Each returns ErrNoRow for the other kinds, so
-// readInboxPayload tries them in turn. For any other row, it prints an explanation and fails the command.
-func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
-	dead, err := db.Inbox.ReadDead(ctx, seq)
-	if err == nil {
-		return dead.Envelope.Message.Payload, nil
-	}
-	if !errors.Is(err, inboxstore.ErrNoRow) {
-		return nil, fmt.Errorf("read message %d: %w", seq, err)
-	}
-
-	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
-	if err == nil {
-		return waiting.Envelope.Message.Payload, nil
-	}
-	if !errors.Is(err, inboxstore.ErrNoRow) {
-		return nil, fmt.Errorf("read message %d: %w", seq, err)
-	}
-
-	// Read the state before calling ReadEdited, so that a missing or erased message gets an explanation.
-	status, err := readInboxStatus(ctx, db, seq)
-	if err != nil {
-		return nil, fmt.Errorf("read message %d: %w", seq, err)
-	}
-	if status.state == "" { // no row has this number
-		return nil, reportNotFound(app, seq)
-	}
-	if status.state != stateEdited || status.erased {
-		return nil, reportCannotShow(app, status)
-	}
-
-	original, err := db.Inbox.ReadEdited(ctx, seq)
-	if err != nil {
-		return nil, fmt.Errorf("read message %d: %w", seq, err)
-	}
-
-	return original.Envelope.Message.Payload, nil
-}
-
-// readOutboxPayload is the payloadReader of the outbox, whose store reads a row in any state. For a missing or erased
-// message, it prints an explanation and fails the command.
-func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
-	row, err := db.Outbox.Read(ctx, seq)
-	if errors.Is(err, outboxstore.ErrNoRow) {
+// readStoredPayload returns the payload of message number seq, in any state. If there is no such message, or its data is
+// gone, it prints an explanation and fails the command.
+func readStoredPayload(ctx context.Context, app *cli.App, box *operator.Box, seq int64) ([]byte, error) {
+	const withPayload = true
+	m, err := box.Read(ctx, seq, withPayload)
+	if errors.Is(err, operator.ErrNotFound) {
 		return nil, reportNotFound(app, seq)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
 
-	if row.Erased {
-		withStatus, err := withOutboxStatus(ctx, db, row)
-		if err != nil {
-			return nil, err
-		}
-		return nil, reportCannotShow(app, withStatus[0].status)
+	state := m.StateName()
+	if state == stateEdited {
+		state = "the original version of an edited message"
 	}
 
-	return row.Envelope.Message.Payload, nil
+	switch {
+	case m.Erased:
+		app.Notef("Message %d is %s, and its data was erased.", seq, state)
+		return nil, cli.ErrReported
+	case m.IsPurged():
+		app.Notef("Message %d is %s, and its data was purged.", seq, state)
+		return nil, cli.ErrReported
+	}
+
+	return m.Payload, nil
 }
 
 const rawHelp = `
 
 --output overwrites an existing file. On Unix, only you can read a new file. --raw adds no final
-newline, and does not write binary data or control characters to a terminal. For an erased message,
-both write nothing and exit with code 1.`
+newline, and does not write binary data or control characters to a terminal. If the message's data was
+erased or purged, both write nothing and exit with code 1.`
