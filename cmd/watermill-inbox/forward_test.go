@@ -136,9 +136,12 @@ func (b *safeBuffer) String() string {
 func TestForwardWaitsForAConfirmationAsLongAsItIsTold(t *testing.T) {
 	c := server.ForwardConfig{ForwarderConfig: outboxstore.ForwarderConfig{PublishTimeout: time.Hour}}
 	require.Equal(t, time.Hour, c.Publisher().ConfirmTimeout)
-	for _, bad := range []string{"-1s", "1µs"} {
+	for bad, problem := range map[string]string{
+		"-1s": `--publish-timeout "-1s" is invalid: a duration cannot be negative`,
+		"1µs": "--publish-timeout must be at least 1ms, got 1µs",
+	} {
 		r := migrated(t).run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/", "--publish-timeout", bad)
-		require.Contains(t, r.stderr, "--publish-timeout must be at least 1ms, got "+bad)
+		require.Contains(t, r.stderr, problem)
 		require.NotContains(t, r.stderr, "--amqp-url")
 	}
 }
