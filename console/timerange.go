@@ -60,12 +60,6 @@ func parseBound(text string, now time.Time, parse func(string) (timeutil.Time, e
 	return bound.Resolve(now), nil
 }
 
-// parseTime parses a due time.
-func parseTime(text string, now time.Time) (at time.Time, isDateOnly bool, err error) {
-	at, err = parseBound(text, now, timeutil.ParseDue)
-	return at, false, err
-}
-
 // isSet reports whether the range has a start, an end or both.
 func (s timeRange) isSet() bool { return !s.from.IsZero() || !s.to.IsZero() }
 
