@@ -160,6 +160,9 @@ func Stored(t *testing.T, h StoredHarness) {
 		t.Run("B7_GiveUpSkipsAnOpenTransaction", func(t *testing.T) {
 			giveUpSkipsAnOpenTransaction(t, newStoredBench(t, h.Impatient, h.Features))
 		})
+		t.Run("B7_ReplaySkipsALockedRow", func(t *testing.T) {
+			replaySkipsALockedRow(t, newStoredBench(t, h.Impatient, h.Features))
+		})
 	}
 }
 
