@@ -84,7 +84,7 @@ func TestE13_SearchBoxListsBothBoxesTogether(t *testing.T) {
 		require.Equal(t, []string{"scheduled", "canceled", "scheduled", "scheduled"}, matches(stateLabel, page))
 		require.Equal(t, []string{"orders", "billing"}, matches(`data-label="(?:Consumer|Topic)">([^<]*)`, page)[:2])
 		require.Contains(t, excerpts(page)[0], "<mark>526</mark>")
-		require.Contains(t, page, ">in 59 min<")
+		require.Contains(t, page, ">in 1 h<")
 	})
 }
 
