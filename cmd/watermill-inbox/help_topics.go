@@ -1,6 +1,8 @@
 package main
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
+)
 
 // helpTopics returns the help on rules that several commands share.
 func helpTopics() []*cobra.Command {
@@ -25,8 +27,8 @@ command-line arguments. Errors and logs redact the connection string of a databa
   - Variable references are not expanded. A setting that looks like one, such as "dsn:
     ${DATABASE_URL}", is rejected; set WATERMILL_INBOX_DSN in the shell instead. Any other $, as in
     a password, is a literal character.
-  - Durations other than 0 need a unit: 500ms, 60s, 2h. Ages and retention periods also accept days:
-    30d.
+  - Durations other than 0 need a unit, as in 500ms, 90s, 1h30m, 30d or "2 hours". The longest is
+    36500d.
   - A settings, credentials or certificate file is limited to 4 MiB.
 
 The settings file of --config is one YAML document, or JSON if its name ends in .json. Its keys are
