@@ -149,12 +149,13 @@ func TestE2_NeitherReloadNorBackRepeatsAnyAction(t *testing.T) {
 		t.Run(action.name, func(t *testing.T) {
 			for _, first := range []string{"reload", "back"} {
 				t.Run(first, func(t *testing.T) {
-					inEverySession(t, func(t *testing.T, s *session) {
+					inEverySession(t, uncachedBrowser, func(t *testing.T, s *session) {
 						action.run(s)
 						require.Contains(t, s.shown(), action.result)
 						runs := s.log.Count("info", "action=")
 						require.Positive(t, runs)
 						s.requireSafeURLs()
+						s.fits(action.name)
 
 						if first == "back" {
 							s.visit("failures")
@@ -202,7 +203,7 @@ func (s *session) requireNoResult(result string) {
 }
 
 func TestE2_ActionCanBeRepeatedOnPurpose(t *testing.T) {
-	inEverySession(t, func(t *testing.T, s *session) {
+	inEverySession(t, uncachedBrowser, func(t *testing.T, s *session) {
 		for range 2 {
 			s.visit("inbox/pause?name=billing")
 			s.choose("Pause")
@@ -216,7 +217,7 @@ func TestE2_ActionCanBeRepeatedOnPurpose(t *testing.T) {
 }
 
 func TestE2_RejectedFormCanBeCorrected(t *testing.T) {
-	inEverySession(t, func(t *testing.T, s *session) {
+	inEverySession(t, uncachedBrowser, func(t *testing.T, s *session) {
 		s.visit("inbox/pause?name=billing")
 		s.fill("reason", "outage")
 		s.fill("for", "soon")
@@ -230,5 +231,22 @@ func TestE2_RejectedFormCanBeCorrected(t *testing.T) {
 		require.Len(t, pauses, 1)
 		require.Equal(t, "outage", pauses[0].Reason)
 		require.WithinDuration(t, pauses[0].Since.Add(90*time.Minute), pauses[0].Until, patience)
+	})
+}
+
+// The back/forward cache restores a page with the ID of the form that the user has already submitted.
+func TestE2_RestoredListRunsAnotherAction(t *testing.T) {
+	inEverySession(t, browser, func(t *testing.T, s *session) {
+		s.addDead("first", nil)
+		s.addDead("second", nil)
+		s.visit("inbox")
+		s.tick("first")
+		s.choose("Replay: selected")
+
+		s.back()
+		s.tick("second")
+		s.choose("Replay: selected")
+
+		require.Regexp(t, `1 of \d messages? replayed.`, s.shown())
 	})
 }

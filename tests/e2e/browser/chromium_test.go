@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
 // chromium returns the browser's path. It installs the Debian package if no browser is found.
@@ -46,11 +47,23 @@ type person struct {
 	dialogs *atomic.Int32
 }
 
-// closeBrowser ends the shared browser, if a test has started it.
-var closeBrowser = func() {}
+// sharedBrowser starts Chromium once for all tests, because startup costs more than most of them.
+type sharedBrowser func() (context.Context, error)
 
-// browser starts Chromium once for all tests, because startup costs more than most of them.
-var browser = sync.OnceValues(func() (context.Context, error) {
+var (
+	browser sharedBrowser = sync.OnceValues(func() (context.Context, error) { return launch() })
+
+	// uncachedBrowser loads a page again after Back, as any browser does once its back/forward cache has dropped it.
+	uncachedBrowser sharedBrowser = sync.OnceValues(func() (context.Context, error) {
+		return launch(chromedp.Flag("disable-back-forward-cache", true))
+	})
+)
+
+// closers end the browsers that tests have started.
+var closers []context.CancelFunc
+
+// launch starts Chromium with additional flags.
+func launch(flags ...chromedp.ExecAllocatorOption) (context.Context, error) {
 	path, err := chromium()
 	if err != nil {
 		return nil, fmt.Errorf("install chromium: apt-get install chromium: %w", err)
@@ -58,23 +71,29 @@ var browser = sync.OnceValues(func() (context.Context, error) {
 
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(patience),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true)) // avoid traffic to other hosts
+	options = append(options, flags...)
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // the sandbox does not work as root
 	}
 
 	allocator, closeAll := chromedp.NewExecAllocator(context.Background(), options...)
 	ctx, closeTab := chromedp.NewContext(allocator)
-	closeBrowser = func() {
-		closeTab()
-		closeAll()
-	}
+	closers = append(closers, closeTab, closeAll)
 
 	return ctx, chromedp.Do(ctx)
-})
+}
 
-func TestMain(m *testing.M) {
-	defer func() { closeBrowser() }()
-	m.Run()
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(closingBrowsers{m}) }
+
+// closingBrowsers runs the tests, and then ends the browsers, so that their goroutines do not count as leaks.
+type closingBrowsers struct{ tests *testing.M }
+
+func (c closingBrowsers) Run() int {
+	code := c.tests.Run()
+	for _, end := range closers {
+		end()
+	}
+	return code
 }
 
 // start opens a tab in the shared browser.

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
@@ -56,9 +57,40 @@ func TestE8_EveryPageFits(t *testing.T) {
 		"range": "inbox?from=1h&to=5m", "failures-range": "failures?from=1h", "processed": "inbox?state=processed",
 		"pause": "inbox/pause?name=" + long, "scheduled": "outbox/1", "erase": "erase", "erased": "inbox/9000",
 		"any": "inbox?state=any", "no-match": "inbox?payload=" + long, "not-found": "find?id=" + long, "results": "find?id=%2317",
-		"long-filter": "inbox?consumer=" + long,
+		"long-filter": "inbox?consumer=" + long, "invalid-filter": "inbox?consumer=billing&from=soon",
+		"change-pause": "inbox/pause?name=billing", "change-topic-pause": "outbox/pause?name=" + long,
+		"nothing-selected": "confirm?box=inbox&action=discard", "tenant": "outbox?state=scheduled&tenant=acme",
 	} {
 		p.open(path)
 		p.fits(name)
 	}
+}
+
+func TestE8_PhoneShowsATimedPauseAcrossItsCard(t *testing.T) {
+	s := newSite(t)
+	_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing", By: "ann", Reason: "outage", Until: time.Now().Add(time.Hour)})
+	require.NoError(t, err)
+	p := start(t, s.url)
+	p.open("")
+	p.fits("timed-pause")
+
+	p.do(chromedp.EmulateViewport(360, 800))
+	require.Greater(t, ask[int](p, `document.querySelector(".pause").offsetWidth`), 250)
+
+	p.click("Change …")
+	p.fits("change-timed-pause")
+	p.submit("for", "soon")
+	p.fits("rejected-pause")
+}
+
+func TestE8_PhoneCollapsesTheFiltersOfFailures(t *testing.T) {
+	p := start(t, newSite(t).url)
+	p.do(chromedp.EmulateViewport(360, 800))
+	p.open("failures")
+	const filtersAreVisible = `document.querySelector("main .filter").checkVisibility()`
+
+	require.False(t, ask[bool](p, filtersAreVisible))
+
+	p.do(chromedp.Click(chromedp.CSS(".toggle summary")))
+	require.True(t, ask[bool](p, filtersAreVisible))
 }

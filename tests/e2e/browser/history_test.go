@@ -44,20 +44,20 @@ type session struct {
 }
 
 // inEverySession runs a test on SQLite and PostgreSQL, each with and without JavaScript.
-func inEverySession(t *testing.T, test func(*testing.T, *session)) {
+func inEverySession(t *testing.T, b sharedBrowser, test func(*testing.T, *session)) {
 	testutil.Extended(t)
 
 	for mode, hasScript := range map[string]bool{"with JavaScript": true, "without JavaScript": false} {
 		t.Run("sqlite "+mode, func(t *testing.T) {
-			test(t, newSession(t, fixture.OpenSQLite(t), dialect.SQLite, hasScript))
+			test(t, newSession(t, b, fixture.OpenSQLite(t), dialect.SQLite, hasScript))
 		})
 		t.Run("postgres "+mode, func(t *testing.T) {
-			test(t, newSession(t, fixture.NewPostgres(t), dialect.Postgres, hasScript))
+			test(t, newSession(t, b, fixture.NewPostgres(t), dialect.Postgres, hasScript))
 		})
 	}
 }
 
-func newSession(t *testing.T, db *sqlx.DB, d dialect.Dialect, hasScript bool) *session {
+func newSession(t *testing.T, b sharedBrowser, db *sqlx.DB, d dialect.Dialect, hasScript bool) *session {
 	work := uow.New(uow.SQL(db.DB), d)
 	s := &session{db: db, inbox: inboxstore.New(work), outbox: outboxstore.New(work), log: testlog.New(), hasScript: hasScript}
 
@@ -76,7 +76,9 @@ func newSession(t *testing.T, db *sqlx.DB, d dialect.Dialect, hasScript bool) *s
 		server.Close()
 	})
 
-	s.person = start(t, server.URL+"/messages/")
+	ctx, err := b()
+	require.NoError(t, err)
+	s.person = tab(t, ctx, server.URL+"/messages/")
 	_, err = chromedp.Call(s.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: !hasScript})
 	require.NoError(t, err)
 
@@ -133,7 +135,7 @@ func (s *session) fill(name, text string) {
 // tick selects the message with this ID in a list.
 func (s *session) tick(id string) {
 	s.t.Helper()
-	ask[bool](s.person, fmt.Sprintf(`[...document.querySelectorAll("[data-row]")].find(row => row.textContent.includes(%q)).querySelector("[name=seq]").click(); true`, id))
+	s.do(chromedp.Click(`//tr[contains(., "` + id + `")]//input[@name="seq"]`))
 }
 
 // shown returns the text of the page.

@@ -8,15 +8,22 @@ import (
 
 // A browser restores checkboxes by position, but new dead messages move the rows down.
 func TestE2_SelectionNeverMovesToOtherMessages(t *testing.T) {
-	for name, comeBack := range map[string]func(*session){
-		"back": func(s *session) {
-			s.visit("inbox/1")
-			s.back()
-		},
-		"reload": (*session).reload,
+	openAndGoBack := func(s *session) {
+		s.visit("inbox/1")
+		s.back()
+	}
+
+	for _, c := range []struct {
+		name     string
+		browser  sharedBrowser
+		comeBack func(*session)
+	}{
+		{"back to a cached page", browser, openAndGoBack},
+		{"back to a page that loads again", uncachedBrowser, openAndGoBack},
+		{"reload", browser, (*session).reload},
 	} {
-		t.Run(name, func(t *testing.T) {
-			inEverySession(t, func(t *testing.T, s *session) {
+		t.Run(c.name, func(t *testing.T) {
+			inEverySession(t, c.browser, func(t *testing.T, s *session) {
 				s.addDead("chosen-1", nil)
 				s.addDead("chosen-2", nil)
 				s.visit("inbox")
@@ -25,7 +32,7 @@ func TestE2_SelectionNeverMovesToOtherMessages(t *testing.T) {
 
 				s.addDead("later-1", nil)
 				s.addDead("later-2", nil)
-				comeBack(s)
+				c.comeBack(s)
 
 				ticked := ask[[]string](s.person, `[...document.querySelectorAll("[data-row]:has(:checked) [data-label='Message ID']")].map(cell => cell.textContent)`)
 				require.Subset(t, []string{"chosen-1", "chosen-2"}, ticked)
