@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
-// This file serves the request that runs an action, such as Replay or Discard. change_apply.go changes
-// the messages.
+// This file serves the request that runs an action, such as Replay or Discard.
 
 const (
 	// changeTimeLimit limits how long one request runs an action on all messages that match a filter.
@@ -33,13 +33,9 @@ const (
 // After the action, serveChange writes the audit line and invalidates the cached counts. The result page reports how
 // many messages were changed, and the state of those that were not.
 func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) {
-	if !c.parseFormOrRespond(w, r, a) {
-		return
-	}
-
 	o, err := c.parseWorkOrder(r.PostForm)
 	if err != nil {
-		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+		c.writeInvalidOrder(w, r, a, o, err)
 		return
 	}
 	if !o.isPermittedFor(a) {
@@ -58,10 +54,19 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 
 	const excerpts = 0 // the result page shows no matches
 	s := newSearcher(c, o.box, o.filter, changeTimeLimit, excerpts)
-	result, err := c.applyWorkOrder(r.Context(), o, s)
+
+	var messageIDs []string // of the first messages, for the log
+	result, err := o.forOperator(s).ApplyConfirmed(r.Context(), changeTimeLimit, operator.ApplyOptions{
+		MaxUnchanged: maxExplained,
+		OnEligible: func(r operator.Row) {
+			if len(messageIDs) < maxLoggedIDs {
+				messageIDs = append(messageIDs, r.MessageID)
+			}
+		},
+	})
 
 	// An action that fails may have changed some messages, so its result is logged and shown too.
-	c.auditAndInvalidate(a, o.Name, o.box, auditFields(o, result), err)
+	c.auditAndInvalidate(a, o.Name, o.box, auditFields(o, result, messageIDs), err)
 
 	status := http.StatusOK
 	why := ""
@@ -70,30 +75,21 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	}
 
 	// The Continue button submits the work order again, so the work order carries the totals and the position.
-	o.Asked += result.counts.Asked
-	o.Changed += result.counts.Changed
-	o.Skipped += result.counts.Skipped
-	o.filter.after = result.continueAfter
-
-	// o.listedSeqs holds the numbers that the user has confirmed, and result.visitedSeqs those that this request has
-	// reached. A retried message can fail again before the user continues, and then reappears later in the list.
-	// Removing it from o.listedSeqs keeps the next request from retrying it twice.
-	if o.listedSeqs != nil {
-		o.listedSeqs = slices.DeleteFunc(o.listedSeqs, func(seq int64) bool { return result.visitedSeqs[seq] })
-
-		// No confirmed message is left, so there is nothing to continue.
-		if len(o.listedSeqs) == 0 {
-			result.continueAfter = cursor{}
-		}
+	o.Asked += result.Asked
+	o.Changed += result.Changed
+	o.Skipped += result.SkippedReused
+	more := !result.ContinueAfter.IsZero()
+	if more {
+		o.filter.After = result.ContinueAfter
+		o.confirmed = result.Remaining
 	}
-	more := !result.continueAfter.isZero()
 
 	// The page's JavaScript makes a reload open this URL, instead of repeating the action. That is the list, unless
 	// the action was for a single message and left it in existence. The reload then shows that message's current
 	// state.
 	reload := o.Back()
-	if len(result.messageIDs) == 1 && !o.Destructive && !more {
-		reload = "find?" + queryString("id", result.messageIDs[0])
+	if len(messageIDs) == 1 && !o.Destructive && !more {
+		reload = "find?" + queryString("id", messageIDs[0])
 	}
 
 	// "Reached" is the number at which the action stopped. "Others" counts the unchanged messages that have no sentence
@@ -101,27 +97,27 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	c.render(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"More":      more,
-		"IDs":       result.messageIDs,
+		"IDs":       messageIDs,
 		"Failed":    why,
 		"Search":    s,
-		"Reached":   result.continueAfter.seq,
-		"Unchanged": result.Unchanged,
-		"Others":    result.counts.Asked - result.counts.Changed - len(result.Unchanged),
+		"Reached":   result.ContinueAfter.Seq,
+		"Unchanged": o.explainUnchanged(result.Unchanged),
+		"Others":    result.Asked - result.Changed - len(result.Unchanged),
 		"Reload":    reload,
 	})
 }
 
 // auditFields returns the log fields that describe the selection of a work order and its result.
-func auditFields(o workOrder, result changeResult) watermill.LogFields {
-	fields := watermill.LogFields{"asked": result.counts.Asked, "changed": result.counts.Changed}
+func auditFields(o workOrder, result operator.Result, messageIDs []string) watermill.LogFields {
+	fields := watermill.LogFields{"asked": result.Asked, "changed": result.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {
 		fields["filter"] = string(o.filter.forAuditLog().Query())
 	}
 
-	if len(result.messageIDs) > 0 {
-		fields["message_uuids"] = strings.Join(result.messageIDs, " ")
+	if len(messageIDs) > 0 {
+		fields["message_uuids"] = strings.Join(messageIDs, " ")
 	}
 
 	return fields

@@ -15,6 +15,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -124,14 +125,14 @@ func New(cfg Config) (http.Handler, error) {
 	c := &console{cfg: cfg, pauses: newPausesCache(), rowSecurity: newRowSecurityCache()}
 
 	if cfg.Inbox != nil {
-		c.inbox, err = newBox("inbox", cfg.Inbox.UnitOfWork())
+		c.inbox, err = newBox("inbox", operator.NewInbox(cfg.Inbox), cfg.Inbox.UnitOfWork())
 		if err != nil {
 			return nil, err
 		}
 	}
 
 	if cfg.Outbox != nil {
-		c.outbox, err = newBox("outbox", cfg.Outbox.UnitOfWork())
+		c.outbox, err = newBox("outbox", operator.NewOutbox(cfg.Outbox), cfg.Outbox.UnitOfWork())
 		if err != nil {
 			return nil, err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
@@ -20,8 +19,6 @@ type controlStore interface {
 	Pause(ctx context.Context, p inbox.Pause) (bool, error)
 	Resume(ctx context.Context, name string) (bool, error)
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
-	Cancel(ctx context.Context, name, messageID string) (inbox.ChangeResult, error)
-	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
 }
 
 // storeOf returns the store of b.

@@ -82,25 +82,24 @@ func TestF3_ConsoleCancelsTheMessagesOfAList(t *testing.T) {
 		for _, c := range []struct {
 			list, result string
 			canceled     []string
-			unchanged    []string
 		}{
-			{"inbox&state=scheduled", "1 1", []string{"scheduled"}, nil},
-			{"inbox&state=retrying", "2 2", []string{"nacked", "retried"}, nil},
-			{"inbox&state=pending", "1 1", []string{"pending"}, nil},
-			{"outbox&state=pending", "1 2", []string{"staged"}, []string{
-				"Message " + b.number(t, "overdue") + " was not canceled: a forwarder has claimed it before, so it may have reached the broker.",
-			}},
-			{"outbox&state=scheduled", "1 1", []string{"tomorrow"}, nil},
+			{"inbox&state=scheduled", "1 1", []string{"scheduled"}},
+			{"inbox&state=retrying", "2 2", []string{"nacked", "retried"}},
+			{"inbox&state=pending", "1 1", []string{"pending"}},
+			{"outbox&state=pending", "1 1", []string{"staged"}}, // the list also has a retrying message
+			{"outbox&state=scheduled", "1 1", []string{"tomorrow"}},
 		} {
 			page := b.post(t, "change", http.StatusOK, fields(b.get(t, "confirm?action=cancel&all=1&box="+c.list, http.StatusOK))...)
 			require.Equal(t, c.result, strings.Join(matches(`<strong>(\d+)</strong>`, page), " "), c.list)
-			require.Equal(t, c.unchanged, matches(`<li>(Message [^<]+)</li>`, page), c.list)
+			require.Empty(t, matches(`<li>(Message [^<]+)</li>`, page), c.list)
 			for _, id := range c.canceled {
 				require.Equal(t, inbox.StateCanceled, b.finding(t, id).State, id)
 			}
 		}
 
-		require.True(t, b.log.Has("info", "action=cancel", "box=outbox", "asked=2", "changed=1"), b.log)
+		require.True(t, b.log.Has("info", "action=cancel", "box=outbox", "asked=1", "changed=1"), b.log)
+		require.Contains(t, b.get(t, "confirm?action=cancel&box=outbox&state=pending&seq="+b.number(t, "overdue"), http.StatusOK),
+			"was not canceled: a forwarder has claimed it before, so it may have reached the broker.")
 		b.get(t, "confirm?action=cancel&all=1&box=outbox&state=retrying", http.StatusBadRequest)
 		b.get(t, "confirm?action=cancel&all=1&box=inbox", http.StatusBadRequest)
 	})

@@ -45,12 +45,15 @@ func TestDisplacedRetryIsListedAndCanBeGivenUp(t *testing.T) {
 
 		require.Equal(t, []string{"displaced"}, listedIDs(b.get(t, "inbox?state=retrying", http.StatusOK)))
 
-		change := func(action string) string {
-			return b.post(t, "change", http.StatusOK, fields(b.get(t, "confirm?box=inbox&state=retrying&seq=1&action="+action, http.StatusOK))...)
+		confirm := func(action string) string {
+			return b.get(t, "confirm?box=inbox&state=retrying&seq=1&action="+action, http.StatusOK)
 		}
-		require.Contains(t, change("cancel"), "a different message has taken its ID")
+		require.Contains(t, confirm("cancel"), "a different message has taken its ID")
 
-		change("give-up")
+		result := b.post(t, "change", http.StatusOK, "box", "inbox", "state", "retrying", "seq", "1", "action", "cancel", "count", "1")
+		require.Contains(t, result, "a different message has taken its ID")
+
+		b.post(t, "change", http.StatusOK, fields(confirm("give-up"))...)
 		require.Len(t, b.dead(t), 1)
 	})
 }

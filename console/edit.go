@@ -99,18 +99,17 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		// If the store changed nothing, the page gives the message's current state as the reason. explainUnchanged is
-		// written for the actions of lists, so asOrder presents the edit as such an action on a dead message.
-		var result changeResult
-		var rowsBefore []row // not needed, because the edit concerns only one message
-		asOrder := workOrder{action: action{Done: "edited", listState: "dead"}, box: b}
-		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, rowsBefore, changed)
+		// If the store changed nothing, the page gives the message's current state as the reason.
+		var unchanged []string
+		if changed.Changed == 0 {
+			unchanged = explainUnedited(ctx, b, seq)
+		}
 
 		c.writePage(w, r, a, "edited", "Edit a message", map[string]any{
 			"Box":       b.name,
 			"Message":   d,
 			"Changed":   changed.Changed > 0,
-			"Unchanged": result.Unchanged,
+			"Unchanged": unchanged,
 			"Note":      note,
 		})
 	}

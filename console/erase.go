@@ -37,7 +37,7 @@ func erasureSelectionOf(d messageDetail) erasureSelection {
 	e := inbox.Erasure{MessageID: d.MessageID, Consumer: d.Consumer()}
 	if e.Consumer == "" {
 		// The stored topic of an original has a suffix, which decodeOriginal removes.
-		e.Topic, _, _, _ = d.decodeOriginal()
+		e.Topic, _, _, _ = d.DecodeOriginal()
 	}
 
 	// The message page puts these fields in a form, so their size must be limited. maxFieldBytes exceeds the length

@@ -35,7 +35,7 @@ func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.inbox, f
 // ordering key and once for those without. Pending and scheduled messages use up that limit too, although they have
 // not failed. A filter applies only after the rows are read.
 func (c *console) readFailures(ctx context.Context, f filter) (found failureGroups, err error) {
-	if f.timeRange.isSet() {
+	if f.Range.IsSet() {
 		return c.readFailuresInRange(ctx, f)
 	}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
@@ -22,7 +23,7 @@ import (
 // contentSearch is that search during one request. Run it outside a transaction, so that Config.Payload does not hold
 // a connection. The template reads its exported fields and methods.
 type contentSearch struct {
-	searchBudget
+	operator.Budget
 
 	console *console
 	typed   string
@@ -59,7 +60,7 @@ func (c *console) newContentSearch(asked inbox.Lookup, a Access, deadline time.T
 		return nil, "you have no permission to view them"
 	}
 
-	s := &contentSearch{searchBudget: searchBudget{deadline: deadline}, console: c, typed: asked.MessageID}
+	s := &contentSearch{Budget: operator.Budget{Deadline: deadline}, console: c, typed: asked.MessageID}
 	for _, b := range []*box{c.inbox, c.outbox} {
 		if b == nil {
 			continue
@@ -93,7 +94,7 @@ func (s *contentSearch) run(ctx context.Context) error {
 	const growth = 8
 
 	// The boxes take turns, so that a large inbox does not keep the search from the outbox's newest messages.
-	for rows := pageSize + 1; slices.ContainsFunc(s.Boxes, s.needsStep); rows = min(growth*rows, searchStep) {
+	for rows := pageSize + 1; slices.ContainsFunc(s.Boxes, s.needsStep); rows = min(growth*rows, operator.SearchStep) {
 		for _, b := range s.Boxes {
 			if !s.needsStep(b) {
 				continue
@@ -102,7 +103,7 @@ func (s *contentSearch) run(ctx context.Context) error {
 			if err := s.step(ctx, b, rows); err != nil {
 				return err
 			}
-			if s.isSpent() {
+			if s.IsSpent() {
 				return nil
 			}
 		}
@@ -120,18 +121,19 @@ func (s *contentSearch) needsStep(b *boxSearch) bool {
 
 // step compares up to rows further messages of b.
 func (s *contentSearch) step(ctx context.Context, b *boxSearch, rows int) error {
-	unread := filter{after: cursor{seq: b.below}}
-	listed, end, err := s.console.scanAnyState(ctx, b.box, unread, s.takeRows(rows))
+	listed, end, err := b.box.Newest(ctx, b.below, s.TakeRows(rows))
 	if err != nil {
 		return err
 	}
 
-	end, err = s.readContents(ctx, b.box.contentReader, listed, end, func(r row, m search.Message) { s.compare(b, r, m) })
+	end, err = s.ReadContents(ctx, b.box.Box, listed, end, func(r operator.Row, m search.Message) {
+		s.compare(b, row{Row: r}, m)
+	})
 	if err != nil {
 		return err
 	}
 
-	b.below = end.seq
+	b.below = end.Seq
 	return nil
 }
 

@@ -29,7 +29,7 @@ func (c *console) readResults(ctx context.Context, s *contentSearch, a Access) (
 		var sources []previewSource
 		var previewsErr error // the page can do without previews
 		err := b.box.statements.InSharedReadTx(ctx, func(ctx context.Context) error {
-			if err := b.box.fillHolds(ctx, rows); err != nil {
+			if err := markRows(ctx, rows, b.box.MarkHolds); err != nil {
 				return err
 			}
 

@@ -1,9 +1,11 @@
 package console
 
+import "github.com/watermill-inbox/watermill-inbox/internal/operator"
+
 // maxCounted is the limit at which counting stops, so that the cost of a count does not grow with the backlog. A count
 // at the limit is shown as "10,000+". Messages with and without an ordering key are counted separately, each up to
 // this limit, so their sum can exceed it.
-const maxCounted = 10_000
+const maxCounted = operator.MaxCounted
 
 // limitedCount is a count in the overview. More means that counting stopped at a limit, so the true count
 // may exceed N. Unknown means that the count could not be read.

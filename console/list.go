@@ -21,7 +21,7 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		began := time.Now()
 		requested, t, err := parseListFilter(b, r.URL.Query(), began)
 		if err != nil {
-			c.writeError(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+			c.writeInvalidFilter(w, r, a, err)
 			return
 		}
 		if !requested.isPermittedFor(a) {
@@ -41,7 +41,7 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 			defer cancel()
 
-			p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, search)
+			p, f, err = readPageOrTrimmed(ctx, b, t, requested, search)
 
 			// A search that times out after some progress has a cursor, so the page shows its matches and a link to
 			// continue.
@@ -63,16 +63,19 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		err = b.statements.InSharedReadTx(ctx, func(ctx context.Context) error {
 			if search == nil {
 				var err error
-				p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, search)
+				p, f, err = readPageOrTrimmed(ctx, b, t, requested, search)
 				if err != nil {
 					return err
 				}
 			}
 
-			if err := b.markDisplaced(ctx, p.Rows); err != nil {
-				return err
+			// Replay warns of displaced messages.
+			if t.State == "dead" {
+				if err := markRows(ctx, p.Rows, b.MarkDisplaced); err != nil {
+					return err
+				}
 			}
-			if err := b.fillHolds(ctx, p.Rows); err != nil {
+			if err := markRows(ctx, p.Rows, b.MarkHolds); err != nil {
 				return err
 			}
 
@@ -114,7 +117,7 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			"Filter":   f,
 			"Page":     p,
 			"Late":     hasTimedOut,
-			"Actions":  withReusedWarning(c.offeredActions(b, t, a), p.Rows...),
+			"Actions":  withReusedWarning(listActions(b, t, a), p.Rows...),
 			"Links":    pageLinksOf(f, r.URL.Query()[earlierPagesParam], p),
 			"Counts":   counts,
 			"Search":   search,
@@ -144,23 +147,23 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 }
 
 // readPageOrTrimmed reads a page of a list. If f selects no message, it tries again without spaces
-// around the consumer and the topic. It also returns the filter that it used last. A page that is
+// around the consumer, topic and tenant. It also returns the filter that it used last. A page that is
 // returned with an error has the rows that were read before that error.
-func (c *console) readPageOrTrimmed(
+func readPageOrTrimmed(
 	ctx context.Context, b *box, t tab, f filter, search *searcher,
 ) (listPage, filter, error) {
-	p, err := c.readPage(ctx, b, t, f, search)
+	p, err := readPage(ctx, b, t, f, search)
 	if err != nil {
 		return p, f, err
 	}
 
-	// If a search has read any message, the consumer and topic are correct, and only the search text has not matched.
+	// If a search has read any message, the names are correct, and only the search text has not matched.
 	selectsNothing := len(p.Rows) == 0 && (search == nil || search.Searched == 0)
 	if !selectsNothing || f == f.withTrimmedNames() {
 		return p, f, nil
 	}
 
 	f = f.withTrimmedNames()
-	p, err = c.readPage(ctx, b, t, f, search)
+	p, err = readPage(ctx, b, t, f, search)
 	return p, f, err
 }

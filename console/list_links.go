@@ -46,7 +46,7 @@ func pageLinksOf(f filter, earlier []string, p listPage) (links pageLinks) {
 	if f.Search.Active() && len(p.Rows) > 0 {
 		var current string
 		if f.Continued() {
-			current = f.after.String()
+			current = f.After.String()
 		}
 		earlier = append(slices.Clip(earlier), current)
 	}

@@ -4,6 +4,19 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
+)
+
+const (
+	// pageSize is the number of rows on one page of a list.
+	pageSize = 50
+	// pageScanTimeLimit limits how long a page scans for matching rows. The page then reports how far it
+	// got.
+	pageScanTimeLimit = 150 * time.Millisecond
+	// maxFirstPageSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
+	// After this many, the page is shown even if it is not full. That covers about 1,500 rows.
+	maxFirstPageSteps = 3
 )
 
 // listPage is one page of a list.
@@ -16,9 +29,9 @@ type listPage struct {
 }
 
 // readPage scans the list t until a page is full, the list ends or a limit is reached. It scans in steps of one
-// query each; see scanInSteps. s is nil unless the filter searches payloads or metadata. After an error, p has the rows
+// query each; see [operator.Box.Scan]. s is nil unless the filter searches payloads or metadata. After an error, p has the rows
 // and the cursor of the steps that succeeded.
-func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p listPage, err error) {
+func readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p listPage, err error) {
 	began := time.Now()
 	steps := 0
 
@@ -28,8 +41,8 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 	skipsRows := t.State == "retrying" || t.State == "scheduled"
 	limitsSteps := skipsRows && !f.HasConditions() && !f.Continued()
 
-	err = c.scanInSteps(ctx, b, t, f, s, func(found []row, end cursor) (bool, error) {
-		p = listPage{Rows: append(p.Rows, found...)} // clears the previous step's Next and Reached
+	err = b.Scan(ctx, t.list, f.Filter, s.forOperator(), func(found []operator.Row, end operator.Cursor) (bool, error) {
+		p = listPage{Rows: append(p.Rows, s.withExcerpts(found)...)} // clears the previous step's Next and Reached
 		if t.State == "retrying" {
 			p.Rows = mergeDuplicates(p.Rows)
 		}
@@ -38,12 +51,12 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 		// shows.
 		if len(p.Rows) > pageSize {
 			p.Rows = p.Rows[:pageSize]
-			p.Next = p.Rows[pageSize-1].cursor().String()
+			p.Next = p.Rows[pageSize-1].Cursor().String()
 			return false, nil
 		}
 
 		// The list has more rows to scan. If this step turns out to be the last, the next page continues from here.
-		if !end.isZero() {
+		if !end.IsZero() {
 			p.Next = end.String()
 			p.Reached = t.describePosition(end)
 		}
@@ -83,7 +96,7 @@ func mergeDuplicates(rows []row) (unique []row) {
 
 		if unique[i].Seq == 0 {
 			unique[i].Seq = r.Seq
-			unique[i].Until = r.due() // a row from the table of failed deliveries has its due time in Until
+			unique[i].Until = r.Due() // a row from the table of failed deliveries has its due time in Until
 		}
 	}
 

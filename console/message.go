@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
 // This file serves the page of one stored message, and the download of its payload. The URL names the message by
@@ -58,8 +59,7 @@ func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access
 		// An open page is refreshed, so it saves this query unless another message has the ID.
 		sharesID := func(f inbox.Finding) bool { return f.Consumer == p.message.Consumer() && f.Seq != seq }
 		if slices.ContainsFunc(p.findings, sharesID) {
-			p.message.displaced, err = b.isDisplaced(ctx, p.message.row)
-			if err != nil {
+			if err := b.markDisplaced(ctx, &p.message); err != nil {
 				return err
 			}
 		}
@@ -112,12 +112,12 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 			"Message":  d,
 			"Status":   status.own,
 			"Findings": status.others,
-			"Actions":  c.messageActions(b, d, a),
+			"Actions":  messageActions(b, d, a),
 			"Raw":      c.cfg.Payload == nil,
 			"State":    d.headingState(p.findings),
 			"CopyID":   copyIDButton(d.MessageID),
 		}
-		data["HandlerMayRun"] = b == c.inbox && d.hasExpiredLease()
+		data["HandlerMayRun"] = b == c.inbox && d.HasExpiredLease()
 		if mayErase(a) && !d.Erased {
 			data["Erasure"] = erasureSelectionOf(d)
 		}
@@ -146,19 +146,14 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 	}
 }
 
-// messageActions returns the actions that the page of d offers to a user with the permissions a.
-func (c *console) messageActions(b *box, d messageDetail, a Access) []action {
-	// Offer the actions of the list that has the message's state. For a state without a list, lookupTab returns the
-	// default list.
-	list, _ := lookupTab(b, d.ActionState())
-
-	// The list of running messages offers no action, because nearly all of them have a current lease.
-	if d.hasExpiredLease() {
-		list.actions = []string{"give-up"}
+// messageActions returns the actions that the page of d offers to a user.
+func messageActions(b *box, d messageDetail, access Access) []action {
+	state := d.ActionState()
+	doesNotApply := func(a action) bool {
+		return !operator.Order{Action: a.operation(), Filter: operator.Filter{State: state}}.AppliesTo(d.Row)
 	}
 
-	doesNotApply := func(candidate action) bool { return !candidate.appliesToMessage(d) }
-	actions := slices.DeleteFunc(c.offeredActions(b, list, a), doesNotApply)
+	actions := slices.DeleteFunc(offeredActions(b, state, access), doesNotApply)
 	return withReusedWarning(actions, d.row)
 }
 

@@ -31,8 +31,8 @@ func metadataWithoutInternalEntry(d messageDetail) string {
 	}
 
 	// rowformat.Decode needs the name of the message's queue. The saved original of an edited message has a suffix on
-	// that name, which decodeOriginal removes.
-	queue, _, _, _ := d.decodeOriginal()
+	// that name, which DecodeOriginal removes.
+	queue, _, _, _ := d.DecodeOriginal()
 	rowformat.Decode(queue, msg) // removes the internal entry
 
 	// TextMetadata replaces invalid text and truncates long entries. Encoding a map of strings cannot fail.

@@ -103,7 +103,7 @@ func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) 
 // readOutboxCounts returns a single entry, which has the counts of all topics.
 func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error) {
 	var counts messageCounts
-	err := c.outbox.queryEach(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+	err := c.outbox.QueryEach(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
 		return counts.scanOverviewRow(scan)
 	})
 	if err != nil {
@@ -122,7 +122,7 @@ type delayedBreakdown struct {
 
 // fillDelayedBreakdown sets Scheduled, delayedRetrying and withoutFailureRecord in each entry of all. It counts how
 // many of the messages with a future due time are scheduled, and how many await a retry. No index separates the two, so
-// it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
+// it must read the rows. To limit the cost, it reads at most maxDelayedRows rows per queue.
 func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) error {
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 }) {
 		return nil
@@ -141,7 +141,7 @@ func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) err
 		// Delayed comes from an earlier query, and some of its messages may have become due since. The read must also
 		// have been able to reach its row limit. Pending and running messages count toward that limit, because the
 		// statement scans all unfinished messages with an ordering key together.
-		mayHaveReachedLimit := s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
+		mayHaveReachedLimit := s.Pending.N+s.Delayed.N+s.Running.N > maxDelayedRows
 		missedRows := mayHaveReachedLimit && breakdown.rowsExamined < s.Delayed.N
 		s.Scheduled = limitedCount{N: breakdown.scheduled, More: s.Delayed.More || missedRows}
 		s.delayedRetrying = breakdown.retrying
@@ -155,7 +155,7 @@ func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) err
 // queues of each consumer.
 func (b *box) readDelayedBreakdowns(ctx context.Context) (map[string]delayedBreakdown, error) {
 	breakdowns := map[string]delayedBreakdown{}
-	err := b.queryEach(ctx, b.name+"_delayed", []any{maxScanUnfinished}, func(scan func(...any) error) error {
+	err := b.QueryEach(ctx, b.name+"_delayed", []any{maxDelayedRows}, func(scan func(...any) error) error {
 		var queue string
 		var n delayedBreakdown
 		if err := scan(&queue, &n.scheduled, &n.retrying, &n.withoutFailureRecord); err != nil {
@@ -206,7 +206,7 @@ func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) 
 // readConsumerCounts returns the message counts of each inbox consumer, in no particular order.
 func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err error) {
 	byConsumer := map[string]*messageCounts{}
-	err = b.queryEach(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+	err = b.QueryEach(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
 		var queue string
 		var ofQueue messageCounts
 		if err := ofQueue.scanOverviewRow(scan, &queue); err != nil {
@@ -314,3 +314,6 @@ func ageOf(since time.Time) time.Duration {
 	}
 	return max(0, time.Since(since))
 }
+
+// maxDelayedRows is the most messages that are not yet due that one count examines for each consumer.
+const maxDelayedRows = 1_000

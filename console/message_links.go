@@ -61,7 +61,7 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 // It returns "" if there is no ID that a search accepts.
 func correlationQuery(metadata map[string]string) template.URL {
 	id := metadata[delivery.CorrelationKey]
-	f := filter{State: anyState, Search: search.Query{Metadata: delivery.CorrelationKey + "=" + id}}
+	f := searchEverywhere(search.Query{Metadata: delivery.CorrelationKey + "=" + id})
 
 	if id == "" || !isValidSearch(f.Search) {
 		return ""

@@ -150,7 +150,7 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {
 		inTopic := f.Topic == "" || f.Topic == failure.Topic
-		return inTopic && !f.timeRange.startsAfter(failure.Last) && !f.timeRange.endsBefore(failure.Last)
+		return inTopic && !f.Range.StartsAfter(failure.Last) && !f.Range.EndsBefore(failure.Last)
 	}
 
 	// The query stays out of any transaction of the application, but can share the page's.

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -30,16 +29,11 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 
 		extendWriteDeadline(w)
 
-		// The URL has the message's number, but the stores reschedule by ID.
-		setDueTime := func(ctx context.Context, consumerOrTopic, id string) (inbox.ChangeResult, error) {
-			return c.storeOf(b).Reschedule(ctx, consumerOrTopic, id, due)
-		}
-		before, whyUnchanged, err := b.changeByID(r.Context(), seq, "rescheduled", setDueTime)
+		message, changed, err := b.Reschedule(r.Context(), seq, due)
 
-		changed := err == nil && whyUnchanged == ""
 		fields := watermill.LogFields{
 			"numbers":       fmt.Sprint([]int64{seq}),
-			"message_uuids": before.MessageID,
+			"message_uuids": message.MessageID,
 			"due":           due.Format(time.RFC3339),
 		}
 		c.auditOneAndInvalidate(a, "reschedule", b, fields, changed, err)
@@ -49,12 +43,13 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 			return
 		}
 
-		result := outcomeView{Result: whyUnchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
-		if whyUnchanged == "" {
+		result := outcomeView{Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
+		result.Result = tooLateSentence(b, message, "rescheduled")
+		if changed {
 			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, formatUTC(due))
 		}
 
-		if before.Seq == 0 { // the message was not found, so it has no page
+		if !message.Exists() { // the message was not found, so it has no page
 			result.Back = b.name
 			result.Label = "Back to the list"
 		}

@@ -43,7 +43,7 @@ func (a Action) appliesTo(r Row) bool {
 
 	switch a {
 	case Replay:
-		return r.StateName() == "dead"
+		return r.State == "dead" && r.Redelivery != "running" && !r.isSettledElsewhere()
 	case Discard:
 		// Unlike a replay, this applies even if the broker has since redelivered the message, so that the leftover row
 		// can be deleted.
@@ -52,7 +52,7 @@ func (a Action) appliesTo(r Row) bool {
 		// The inbox does not change a message without a stored error, such as a blocked one that was rescheduled.
 		return r.isUnclaimed() && !r.IsDue() && (!r.inInbox() || r.failedBefore())
 	case GiveUp:
-		return r.Redelivery != "processed" && (r.isWaiting() || r.HasExpiredLease())
+		return !r.isSettledElsewhere() && (r.isWaiting() || r.HasExpiredLease())
 	case Republish:
 		return r.StateName() == "published" && !r.Erased
 	case Cancel:

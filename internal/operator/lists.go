@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
@@ -33,59 +32,57 @@ const (
 // both running and retrying. Canceled and erased messages are in the processed and published lists.
 type List struct {
 	State string
+	// Filters names the filters that the list applies in addition to a search, separated by spaces. A caller must refuse
+	// any other filter, because the list would ignore it.
+	Filters string
 
 	scan        listScan
-	maxScanRows int    // the most rows that one statement scans
-	isReadWhole bool   // the caller wants every row, so the first step is as large as the others
-	filters     string // see Filters; separated by spaces
+	maxScanRows int  // the most rows that one statement scans
+	isReadWhole bool // the caller wants every row, so the first step is as large as the others
 }
-
-// Filters returns the filters that the list applies, in addition to a search. The names are consumer, topic, tenant,
-// error, group, older, from and to. A caller must refuse any other filter, because the list would ignore it.
-func (l List) Filters() []string { return strings.Fields(l.filters) }
 
 var inboxLists = []List{
 	{
 		State:       "dead",
 		scan:        scanFinished("dead"),
 		maxScanRows: maxScanFinished,
-		filters:     "consumer topic tenant error group older from to",
+		Filters:     "consumer topic tenant error group older from to",
 	},
 	{
 		State:       "retrying",
 		scan:        scanRetrying("accepted", scanFailureRecords),
 		maxScanRows: maxScanUnfinished,
-		filters:     "consumer topic tenant error group from to",
+		Filters:     "consumer topic tenant error group from to",
 	},
 	{
 		State:       "pending",
 		scan:        scanUnfinished("accepted", alreadyDue),
 		maxScanRows: maxScanUnfinished,
-		filters:     "consumer topic tenant error group from to",
+		Filters:     "consumer topic tenant error group from to",
 	},
 	{
 		State:       "scheduled",
 		scan:        chainScans(scanScheduled, scanRescheduled),
 		maxScanRows: maxScanUnfinished,
-		filters:     "consumer topic tenant error group from to",
+		Filters:     "consumer topic tenant error group from to",
 	},
 	{
 		State:       "running",
 		scan:        scanUnfinished("leased", alreadyDue),
 		maxScanRows: maxScanUnfinished,
-		filters:     "consumer topic tenant error group from to",
+		Filters:     "consumer topic tenant error group from to",
 	},
 	{
 		State:       "processed",
 		scan:        scanProcessed,
 		maxScanRows: maxScanFinished,
-		filters:     "consumer tenant from to",
+		Filters:     "consumer tenant from to",
 	},
 	{
 		State:       AnyState,
 		scan:        scanAnyState,
 		maxScanRows: SearchStep,
-		filters:     "consumer topic tenant error",
+		Filters:     "consumer topic tenant error",
 	},
 }
 
@@ -94,43 +91,43 @@ var outboxLists = []List{
 		State:       "dead",
 		scan:        scanFinished("dead"),
 		maxScanRows: maxScanFinished,
-		filters:     "topic tenant error group older from to",
+		Filters:     "topic tenant error group older from to",
 	},
 	{
 		State:       "retrying",
 		scan:        scanRetrying("pending"),
 		maxScanRows: maxScanUnfinished,
-		filters:     "topic tenant error group from to",
+		Filters:     "topic tenant error group from to",
 	},
 	{
 		State:       "pending",
 		scan:        scanUnfinished("pending", alreadyDue),
 		maxScanRows: maxScanUnfinished,
-		filters:     "topic tenant error group from to",
+		Filters:     "topic tenant error group from to",
 	},
 	{
 		State:       "scheduled",
 		scan:        scanScheduled,
 		maxScanRows: maxScanUnfinished,
-		filters:     "topic tenant error group from to",
+		Filters:     "topic tenant error group from to",
 	},
 	{
 		State:       "running",
 		scan:        scanUnfinished("leased", alreadyDue),
 		maxScanRows: maxScanUnfinished,
-		filters:     "topic tenant error group from to",
+		Filters:     "topic tenant error group from to",
 	},
 	{
 		State:       "published",
 		scan:        scanFinished("forwarded"),
 		maxScanRows: maxScanFinished,
-		filters:     "topic tenant error group older from to",
+		Filters:     "topic tenant error group older from to",
 	},
 	{
 		State:       AnyState,
 		scan:        scanAnyState,
 		maxScanRows: SearchStep,
-		filters:     "topic tenant error",
+		Filters:     "topic tenant error",
 	},
 }
 

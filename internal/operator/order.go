@@ -73,12 +73,18 @@ func (o Order) scan(ctx context.Context, l List, after Cursor, each func([]Row, 
 	f := o.filterAtConfirmation()
 	f.After = after
 
-	return o.Box.Scan(ctx, l, f, o.Search, func(found []Row, end Cursor) (bool, error) {
-		found = slices.DeleteFunc(found, func(r Row) bool { return !o.wasConfirmed(r) })
-		if err := o.markDisplaced(ctx, found); err != nil {
-			return false, err
+	// The rows are marked before the search reads them, because a search can use up the time of ctx.
+	scanRows := l.scan
+	l.scan = func(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Cursor, error) {
+		found, end, err := scanRows(ctx, b, f, rows)
+		if err != nil {
+			return nil, Cursor{}, err
 		}
-		return each(found, end)
+		return found, end, o.markDisplaced(ctx, found)
+	}
+
+	return o.Box.Scan(ctx, l, f, o.Search, func(found []Row, end Cursor) (bool, error) {
+		return each(slices.DeleteFunc(found, func(r Row) bool { return !o.wasConfirmed(r) }), end)
 	})
 }
 

@@ -23,8 +23,8 @@ type Row struct {
 	Now       time.Time // the database's time; if it is zero, the local clock decides whether the row is due
 	Hold      string    // "blocked", "paused" or empty; see [Box.MarkHolds]
 	Displaced bool      // a different message has taken the ID; see [Box.MarkDisplaced]
-	// Redelivery is "running" or "processed" if a delivery from the broker has overtaken the stored inbox message.
-	// Only [Box.Status] sets it.
+	// Redelivery is the state of the inbox message if another delivery has overtaken the stored row, such as "running"
+	// or "processed". Only [Box.Status] sets it.
 	Redelivery string
 
 	onlyClaimed      bool // a process has claimed the inbox message, but has not recorded the start of its delivery
@@ -63,13 +63,14 @@ func (r Row) StoredStateName() string { return r.finding().StateName() }
 // finding converts r to the type that has the rules for naming a state.
 func (r Row) finding() inbox.Finding {
 	return inbox.Finding{
-		State:    msgstate.FromColumn(r.State),
-		Seq:      r.Seq,
-		Consumer: r.Consumer(),
-		Topic:    r.Topic,
-		Attempts: r.Attempts,
-		At:       r.At,
-		Now:      r.now(),
+		State:     msgstate.FromColumn(r.State),
+		Seq:       r.Seq,
+		Consumer:  r.Consumer(),
+		Topic:     r.Topic,
+		MessageID: r.MessageID,
+		Attempts:  r.Attempts,
+		At:        r.At,
+		Now:       r.now(),
 	}
 }
 
@@ -173,6 +174,11 @@ func (r Row) Cancelable() bool {
 // message is too late, because the failed publish may have reached the broker.
 func isCancelableState(inInbox bool, state string) bool {
 	return state == "pending" || state == "scheduled" || (inInbox && state == "retrying")
+}
+
+// isSettledElsewhere reports whether another delivery of the message has finished it.
+func (r Row) isSettledElsewhere() bool {
+	return r.Redelivery == "processed" || r.Redelivery == "canceled"
 }
 
 func (r Row) inInbox() bool { return r.Queue != "" }

@@ -119,38 +119,26 @@ func (b *Box) completeOutboxRows(ctx context.Context, rows []Row) error {
 	return b.MarkHolds(ctx, rows)
 }
 
-// completeInboxRow adds what the store's Find knows about an unfinished or dead row: the database's time, a hold, and a
-// redelivery.
+// completeInboxRow adds what the store's Find knows about a row: the database's time, a hold, and a redelivery.
 func (b *Box) completeInboxRow(ctx context.Context, r *Row) error {
-	if !r.Exists() || r.Canceled() || r.State == "processed" {
+	// An original is only a record, which no delivery changes.
+	if !r.Exists() || r.IsOriginal() {
 		return nil
 	}
 
-	// A row with an invalid ID cannot be looked up.
-	lookup := inbox.Lookup{MessageID: r.MessageID, Consumer: r.Consumer()}
-	if isValid := lookup.Validate() == nil; !isValid {
-		return nil
-	}
-
-	found, err := b.Find(ctx, lookup)
+	current, err := b.currentFinding(uow.Detach(ctx), r.finding())
 	if err != nil {
 		return err
 	}
+	r.Now = current.Now
 
-	for _, f := range found {
-		r.Now = f.Now
-		isBrokerDelivery := f.Seq == 0
-
-		switch {
-		case f.Seq == r.Seq:
-			if f.Blocked || f.Paused {
-				r.Hold = f.StateName()
-			}
-		case r.Displaced:
-			// The other findings belong to the message that has taken the ID.
-		case f.State == inbox.StateRunning, f.State == inbox.StateHandled && isBrokerDelivery:
-			r.Redelivery = f.StateName()
-		}
+	switch name := current.StateName(); {
+	case name == r.StoredStateName():
+		// The row shows the state of its message.
+	case current.Blocked || current.Paused:
+		r.Hold = name
+	default:
+		r.Redelivery = name
 	}
 
 	return nil
