@@ -5,9 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 func TestNothingFoundLinksToTheErrorFilter(t *testing.T) {
@@ -20,6 +23,24 @@ func TestNothingFoundLinksToTheErrorFilter(t *testing.T) {
 	require.Equal(t, "Nothing found.", verdict(page))
 	require.Equal(t, []string{"declined"}, listedIDs(b.get(t, linkTo(page, "In the errors of the inbox"), http.StatusOK)))
 	require.Empty(t, listedIDs(b.get(t, linkTo(page, "In the errors of the outbox"), http.StatusOK)))
+}
+
+func TestNothingFoundLinksToTheTenantFilter(t *testing.T) {
+	b := onSQLite(t)
+	for id, tenant := range map[string]string{"wanted": "customer-5", "other": "customer-50"} {
+		e := outboxstore.Envelope{Topic: "orders", Tenant: tenant, Message: message.NewMessage(id, []byte("{}"))}
+		_, err := b.outbox.AppendOwn(t.Context(), e)
+		require.NoError(t, err)
+		_, err = b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: e})
+		require.NoError(t, err)
+	}
+
+	page := b.find(t, "customer-5")
+
+	for _, box := range []string{"inbox", "outbox"} {
+		list := b.get(t, linkTo(page, "As a tenant in the "+box), http.StatusOK)
+		require.Equal(t, []string{"wanted"}, listedIDs(list), box)
+	}
 }
 
 func TestFindLinksOnlyToFiltersThatCanHelp(t *testing.T) {
