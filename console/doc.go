@@ -18,11 +18,11 @@ package console
 //
 //   - console.go builds the handler, and routes.go maps each URL to its function. respond.go renders
 //     the templates in assets, which call the exported methods of this package's private types.
-//   - box.go runs the queries. A box is the inbox or the outbox, and row.go describes its rows.
-//   - A list: list.go serves it, tabs.go defines one for each state, and scans.go reads it in steps.
-//     filter.go and cursor.go parse its URL, and search.go compares payloads.
-//   - An action, such as Replay: actions.go defines them, and order.go the request to run one.
-//     confirm.go counts the messages, and change.go and change_apply.go change them.
+//   - Package internal/operator selects, counts and changes messages, as it does for the CLI. box.go
+//     wraps its inbox and outbox, and row.go adds what the templates show of a message.
+//   - A list: list.go serves it, and tabs.go defines one for each state. filter.go parses its URL.
+//   - An action, such as Replay: actions.go has its words, and order.go parses the request to run one.
+//     confirm.go serves the confirmation, and change.go the result.
 //   - The overview: overview.go serves it, report.go gathers its data, and summary.go finds the
 //     problems. sampler.go caches the counts, and intervals.go sets how often they are read.
 //   - The search box: find.go looks up IDs and keys, and find_contents.go searches both boxes.

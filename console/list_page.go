@@ -29,8 +29,8 @@ type listPage struct {
 }
 
 // readPage scans the list t until a page is full, the list ends or a limit is reached. It scans in steps of one
-// query each; see [operator.Box.Scan]. s is nil unless the filter searches payloads or metadata. After an error, p has the rows
-// and the cursor of the steps that succeeded.
+// query each; see [operator.Box.Scan]. s is nil unless the filter searches payloads or metadata. After an error, p has
+// the rows and the cursor of the steps that succeeded.
 func readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p listPage, err error) {
 	began := time.Now()
 	steps := 0

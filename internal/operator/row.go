@@ -167,6 +167,10 @@ func (r Row) OwnsID() bool { return !r.IsOriginal() && !r.Displaced }
 // Cancelable reports whether the message may be in time for Cancel and Reschedule, which means that its delivery or
 // publishing cannot have started. That includes an inbox message that is claimed, but not known to have started.
 func (r Row) Cancelable() bool {
+	// A requeued message is pending again, but retains the error of a publish that may have reached the broker.
+	if !r.inInbox() && r.LastError != "" {
+		return false
+	}
 	return r.onlyClaimed || isCancelableState(r.inInbox(), r.StoredStateName())
 }
 

@@ -209,8 +209,7 @@ func scanProcessed(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Curs
 }
 
 // scanAnyState scans the stored messages in any state, highest number first. It examines up to limit messages below
-// the number in the cursor of f. It returns those that match f. end is zero if
-// no messages follow.
+// the number in the cursor of f, and returns those that match f. end is zero if no messages follow.
 func scanAnyState(ctx context.Context, b *Box, f Filter, limit int) (found []Row, end Cursor, _ error) {
 	listed, err := b.contents.Newest(ctx, cmp.Or(f.After.Seq, math.MaxInt64), limit)
 	if err != nil {
