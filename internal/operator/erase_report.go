@@ -69,12 +69,18 @@ func (r ErasureReport) MatchedNothing() bool {
 	return r.Err() == nil && !foundMessages
 }
 
+// HasUnknownID reports whether the erasure names a message ID that the boxes do not have.
+func (r ErasureReport) HasUnknownID() bool { return r.Erasure.MessageID != "" && r.MatchedNothing() }
+
 // MayChangeData reports whether the erasure is worth confirming after the dry run r.
 //
 // The counts omit processed inbox messages that have only a deduplication record. An erasure must still mark them. A
 // rebuild, which deletes those records so that the messages are handled again, would otherwise bring the data back.
 func (r ErasureReport) MayChangeData() bool {
-	return r.Err() == nil && (r.HasData() || r.Inbox != nil)
+	if r.Err() != nil || r.HasUnknownID() {
+		return false
+	}
+	return r.HasData() || r.Inbox != nil
 }
 
 // FirstUnfinished returns the part of Unfinished that a confirmation or a page lists.
@@ -154,6 +160,7 @@ func (r ErasureReport) Summary() string {
 	}
 }
 
+// exceptSpared returns the end of a summary that would otherwise claim too much.
 func (r ErasureReport) exceptSpared() string {
 	if r.Total().Spared == 0 {
 		return ""
@@ -173,15 +180,15 @@ func (r ErasureReport) Hints() (hints []string) {
 
 	if r.MatchedNothing() {
 		hint := "Check the letter case and spaces, which must match exactly. "
-		if r.Erasure.MessageID != "" {
-			hint += "Use the message's ID, not its number."
+		if r.HasUnknownID() {
+			hint += "Use the message ID, not a number."
 		} else {
 			hint += "The data may also be processed, erased or purged already, or stored without a tenant. Erase such messages by ID."
 		}
 		hints = append(hints, hint)
 	}
 
-	if r.Inbox != nil {
+	if r.MayChangeData() {
 		hints = append(hints, "The counts omit processed messages without stored data. Erasing marks them, so that a rebuild skips them.")
 	}
 

@@ -136,7 +136,7 @@ func runErasure(ctx context.Context, app *cli.App, eraser operator.Eraser, e inb
 		return finishErasure(app, report)
 	}
 
-	if !report.MayChangeData() || hasUnknownID(report) {
+	if !report.MayChangeData() {
 		// A script that lacks --yes must fail now, and not only on the day when there is data.
 		if err := app.RequireYesOrTerminal(); err != nil {
 			return err
@@ -183,11 +183,6 @@ func confirmAndErase(
 	}
 }
 
-// hasUnknownID reports whether the erasure names a message ID that the boxes do not have.
-func hasUnknownID(r operator.ErasureReport) bool {
-	return r.Erasure.MessageID != "" && r.MatchedNothing()
-}
-
 // finishErasure prints the final report, and returns the error that sets the exit code.
 func finishErasure(app *cli.App, r operator.ErasureReport) error {
 	if err := printErasure(app, r); err != nil {
@@ -199,8 +194,8 @@ func finishErasure(app *cli.App, r operator.ErasureReport) error {
 		return r.Err()
 	case r.Err() != nil:
 		return fmt.Errorf("the erasure is incomplete; run the command again: %w", r.Err())
-	case hasUnknownID(r):
-		app.Notef("--id takes a message ID, not a number. To look up an ID, run: watermill-inbox find ID")
+	case r.HasUnknownID():
+		app.Notef("To look up an ID, run: watermill-inbox find ID")
 		return cli.ErrReported
 	case !r.IsComplete() && !r.Erasure.DryRun:
 		return cli.ErrReported
