@@ -102,6 +102,7 @@ func TestListAndShowAgreeWithFind(t *testing.T) {
 
 		e.exec(t, `UPDATE inbox_stored SET finished_at = finished_at - 60000000;`+deleteRecord+processedRecord)
 		e.requireAgreementWithFind(t, "inbox", "processed")
+		e.expect(t, "inbox replay 1 --yes", exitFailed, "Message 1 is processed")
 	})
 
 	t.Run("dead and then processed", func(t *testing.T) {
