@@ -21,8 +21,8 @@ type outboxPageState struct {
 	keep   func(OutboxRow) bool // nil keeps all rows
 }
 
-// outboxPageStates maps each state to its rows. The store has fewer states than users see: it reports a blocked, paused or
-// scheduled row as pending, and a canceled row as forwarded. "leased" and "forwarded" are aliases of running and
+// outboxPageStates maps each state to its rows. The store has fewer states than users see: it reports a blocked, paused
+// or scheduled row as pending, and a canceled row as forwarded. "leased" and "forwarded" are aliases of running and
 // published. The empty stored state selects all rows.
 //
 // Unlike the other names, pending means the stored state, so it includes blocked, paused, scheduled and retrying

@@ -117,7 +117,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 
 		return database.WithCurrentSchema(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			request := editRequest{seq: seqs[0], edit: edit, flags: flags, audit: audit}
-			return request.run(ctx, app, db, newEditor(db))
+			return request.run(ctx, app, newEditor(db))
 		})
 	}
 
@@ -186,7 +186,7 @@ type editRequest struct {
 }
 
 // run reads the message, completes the edit, asks for confirmation, and stores the edit.
-func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed editor) error {
+func (r editRequest) run(ctx context.Context, app *cli.App, ed editor) error {
 	// The borrowed reports then say "edited and replayed" or "edited and requeued". ed is a copy.
 	ed.resendOperation.participle = "edited and " + ed.resendOperation.participle
 	ed.resendOperation.order.Box = ed.messages

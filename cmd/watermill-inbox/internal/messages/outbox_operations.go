@@ -7,8 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
-// This file defines the bulk changes of the outbox, except republish. Each command fills in an operation, which says
-// which rows are eligible, which method of the store changes them, and what to tell the user. runOperation runs it.
+// This file defines the bulk changes of the outbox, except republish. Each command fills in an operation, which names
+// the action and says what to tell the user.
 
 func outboxRequeueCommand(app *cli.App) *cobra.Command {
 	return operationCommand(app, outboxBox, "requeue [NUMBER...]", "Queue dead messages for publishing again",
