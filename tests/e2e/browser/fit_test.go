@@ -94,3 +94,19 @@ func TestE8_PhoneCollapsesTheFiltersOfFailures(t *testing.T) {
 	p.do(chromedp.Click(chromedp.CSS(".toggle summary")))
 	require.True(t, ask[bool](p, filtersAreVisible))
 }
+
+func TestE8_RefusalsFit(t *testing.T) {
+	s := newSite(t)
+	p := start(t, s.url)
+
+	p.open("erase")
+	p.submit("tenant", "Acme")
+	require.Contains(t, p.text(), "Nothing matched")
+	p.fits("erase-nothing")
+
+	p.open("inbox/17")
+	p.click("Edit …")
+	p.click("Save and replay")
+	require.Contains(t, p.text(), "the payload and the metadata are unchanged")
+	p.fits("edit-unchanged")
+}
