@@ -73,26 +73,31 @@ func (o Order) scan(ctx context.Context, l List, after Cursor, each func([]Row, 
 	f := o.filterAtConfirmation()
 	f.After = after
 
-	// The rows are marked before the search reads them, because a search can use up the time of ctx.
-	scanRows := l.scan
-	l.scan = func(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Cursor, error) {
-		found, end, err := scanRows(ctx, b, f, rows)
-		if err != nil {
-			return nil, Cursor{}, err
-		}
-		return found, end, o.markDisplaced(ctx, found)
-	}
-
 	return o.Box.Scan(ctx, l, f, o.Search, func(found []Row, end Cursor) (bool, error) {
-		return each(slices.DeleteFunc(found, func(r Row) bool { return !o.wasConfirmed(r) }), end)
+		found = slices.DeleteFunc(found, func(r Row) bool { return !o.wasConfirmed(r) })
+		if err := o.markDisplaced(ctx, found); err != nil {
+			return false, err
+		}
+		return each(found, end)
 	})
 }
+
+// markMatchesTimeout limits the query that marks the displaced rows among the matches of a search.
+const markMatchesTimeout = 2 * time.Second
 
 // markDisplaced marks the displaced rows, if the action's rules depend on that.
 func (o Order) markDisplaced(ctx context.Context, rows []Row) error {
 	if o.Action != Replay && o.Action != Cancel {
 		return nil
 	}
+
+	// A search can use up the time of ctx. Its matches must still be judged, or no request would ever advance.
+	if _, hasDeadline := ctx.Deadline(); hasDeadline && o.Search.hasLimits() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), markMatchesTimeout)
+		defer cancel()
+	}
+
 	return o.Box.MarkDisplaced(ctx, rows)
 }
 
