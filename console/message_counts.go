@@ -120,6 +120,9 @@ type delayedBreakdown struct {
 	rowsExamined                              int64 // all rows that were read, also those of a retry queue
 }
 
+// maxDelayedRows is the most messages that are not yet due that one count examines for each consumer.
+const maxDelayedRows = 1_000
+
 // fillDelayedBreakdown sets Scheduled, delayedRetrying and withoutFailureRecord in each entry of all. It counts how
 // many of the messages with a future due time are scheduled, and how many await a retry. No index separates the two, so
 // it must read the rows. To limit the cost, it reads at most maxDelayedRows rows per queue.
@@ -314,6 +317,3 @@ func ageOf(since time.Time) time.Duration {
 	}
 	return max(0, time.Since(since))
 }
-
-// maxDelayedRows is the most messages that are not yet due that one count examines for each consumer.
-const maxDelayedRows = 1_000
