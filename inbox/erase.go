@@ -77,7 +77,8 @@ type EraseResult struct {
 	// Unattributed is the number of messages that were not erased because their tenant is unknown.
 	// They are stored broker messages, unfinished or dead, that have no tenant and have not passed the
 	// application's middlewares, which can set one. Repeat the erasure after they have run, or erase
-	// them by ID. Only the inbox counts them, and only if [Erasure.MessageID] is empty.
+	// them by ID. Only the inbox counts them, and only if [Erasure.Tenant] is set. Outside a handler, dead
+	// hook or transaction, they cause [ErrErasureIncomplete].
 	Unattributed int `json:",omitempty"`
 }
 

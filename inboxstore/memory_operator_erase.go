@@ -58,7 +58,8 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 	}
 
 	// Count before erasing, because eraseUnlocked empties the map others.
-	progress.total.Unattributed = o.countUnattributed(ctx, e, others)
+	unattributed := o.findUnattributed(ctx, e, others)
+	progress.total.Unattributed = len(unattributed)
 
 	// A locked message is tried again until the lock timeout, like a statement that waits for a row lock.
 	began := time.Now()
@@ -67,7 +68,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 			return progress.result(err)
 		}
 		if len(others) == 0 {
-			return progress.result(nil)
+			return progress.total, unattributedError(ctx, o.work, e, unattributed)
 		}
 
 		waited := time.Since(began)
@@ -215,13 +216,13 @@ func (o *memoryOperator) selectMessages(consumer string, selected func(id string
 	return found
 }
 
-// countUnattributed counts the messages in ids that an erasure by tenant misses although they may belong to the tenant.
+// findUnattributed returns the messages in ids that an erasure by tenant misses although they may belong to the tenant.
 // These are retrying or dead messages that were stored before a middleware could compute their tenant. A message with a
 // committed inbox row is not counted, because the plan takes the tenant from that row. Erase reports the number as
 // [inbox.EraseResult.Unattributed].
-func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
-	if e.MessageID != "" {
-		return 0
+func (o *memoryOperator) findUnattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (found []messageRef) {
+	if e.Tenant == "" {
+		return nil
 	}
 
 	o.mu.Lock()
@@ -230,7 +231,7 @@ func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure,
 	for id := range ids {
 		r := o.records.retryingOrDead(id)
 		row := o.dedup.rows[id]
-		tenantUnknown := r != nil && r.key.Tenant == "" && mayHaveTenant(r.origin)
+		tenantUnknown := r != nil && r.key.Tenant == "" && mayHaveTenant(r.origin, r.key.IdempotencyKey != "")
 		hasCommittedInboxRow := row != nil && row.lockedBy == nil
 		if !tenantUnknown || hasCommittedInboxRow {
 			continue
@@ -239,11 +240,11 @@ func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure,
 		// A plan that is not empty means that another row has revealed the tenant. An error is ignored here,
 		// because the erasure itself plans again and reports it.
 		if _, plan, _ := o.planErasure(ctx, e, id); plan.isEmpty() {
-			n++
+			found = append(found, messageRef{consumer: id.consumer, id: id.value})
 		}
 	}
 
-	return n
+	return found
 }
 
 // eraseCallersMessage schedules the erasure of a message that the caller of Erase is handling, and returns the counts

@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -21,7 +22,8 @@ import (
 )
 
 // This file finds the messages that an erasure selects: by ID, or by scanning the tables for a tenant. eraseMessage
-// then erases each in a short transaction, with the plan from operator_erase_plan.go. These terms are used:
+// then erases each in a short transaction, with the plan from operator_erase_plan.go, unless operator_erase_page.go can
+// erase it together with others. These terms are used:
 //   - The caller is the handler or dead hook that has called Erase, if any. Its own messages are erased last.
 //   - A stripped row has no content, and only records the erasure, so that ForgetProcessed keeps the inbox row.
 //   - A source is one of the tenant's outbox messages, when the outbox is erased together with the inbox. A broker
@@ -35,8 +37,8 @@ import (
 // inbox hides the package.
 type Erasure = inbox.Erasure
 
-// erasePageSize is the number of rows that one statement of an erasure's scan reads.
-const erasePageSize = 600
+// scanPageSize is the number of rows that one statement of an erasure's scan reads.
+const scanPageSize = 3000
 
 // Erase removes the payload, its digest, and the metadata, content type, source, ordering key and
 // error texts of the selected messages, in every state. That includes the originals of edited
@@ -50,15 +52,25 @@ const erasePageSize = 600
 // An unfinished or dead message is also canceled, and no dead hook runs. A running message loses
 // its lease, so its handler cannot commit. If a handler's transaction has already locked the
 // message, Erase waits for up to [LockWait]. If that is not enough, Erase continues with the other
-// messages and then returns [inbox.ErrInFlight]. If the caller is itself a handler, Erase can return
-// that error earlier, so that concurrent erasures do not wait for each other.
+// messages and then returns an error that matches [inbox.ErrInFlight] and [inbox.ErrErasureIncomplete].
+// If the caller is itself a handler, Erase can return ErrInFlight earlier, so that concurrent erasures
+// do not wait for each other.
 //
-// Erase uses a short transaction for each message. After an error, the result counts the completed
-// work, and it is safe to call Erase again. An erasure by tenant reads all stored messages and
-// deduplication records. It cannot find a message that has no tenant; see [inbox.EraseResult.Unattributed].
+// With [inbox.Erasure.FinishedOnly], such messages are spared instead. So is a finished message that
+// has the consumer and ID of a spared one, and so are the tenant's rate limits while any is spared.
+//
+// An erasure by tenant cannot find a message that has no tenant. If an unfinished or dead message may
+// still get one, Erase counts it in [inbox.EraseResult.Unattributed], erases the others, and returns
+// ErrErasureIncomplete. A dry run only counts it. So does a call from a handler, a dead hook or a
+// transaction, because returning the error there would roll back the erasure on every retry.
+//
+// Erase uses a short transaction for each page of messages. After an error, the result counts the
+// completed work, and it is safe to call Erase again. An erasure by tenant reads all stored messages and
+// deduplication records.
+//
 // An erasure by ID includes the "reused-" rows of that ID; see [Store.Find]. Their IDs contain a hash
-// of the payload, so such a row is deleted entirely once its original ID is erased. It stays if it is
-// running, or reserves an idempotency key.
+// of the payload, so such a row is deleted entirely once its original ID is erased. It stays if it
+// reserves an idempotency key.
 //
 // An erasure without an ID also removes the tenant from the tables of package router/throttle, if they
 // exist.
@@ -67,7 +79,7 @@ const erasePageSize = 600
 // then erases that message. Erase uses the transaction of ctx for other messages only if that
 // transaction locks them, as it always does on SQLite.
 //
-// The handler's message is processed, and a dead hook's message is canceled. With a pool of one
+// The handler's message is processed, and a dead hook's message is canceled or spared. With a pool of one
 // connection, Erase uses the transaction of ctx for all messages. A shared transaction is rolled
 // back, and the handler runs again in a separate one.
 //
@@ -79,13 +91,23 @@ const erasePageSize = 600
 // if PostgreSQL's row-level security restricts the role on such a table. A dry run needs only the SELECT
 // privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+		return inbox.EraseResult{}, err
+	}
+
 	var noSources erasure.Sources
-	result, _, err := s.erase(ctx, e, noSources)
-	return result, err
+	r := s.newEraser(ctx, e, noSources)
+	result, err := r.run(ctx)
+	result.Unfinished = result.Unfinished[:min(len(result.Unfinished), erasure.MaxUnfinished)]
+	if err != nil {
+		return result, err
+	}
+
+	return result, unattributedError(ctx, s.work, e, slices.Collect(maps.Keys(r.unattributed)))
 }
 
 // erase is like Erase, but also erases the copies of sources; see [erasure.Inbox]. Its second result
-// lists the unverified messages.
+// lists the unverified messages. It lists all unfinished messages, and only counts those of unknown tenant.
 func (s *Store) erase(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -94,17 +116,33 @@ func (s *Store) erase(
 	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, nil, err
 	}
-	r := &eraser{
-		operator:     s.operator,
-		erasure:      e,
-		sources:      sources,
-		caller:       prepareCaller(ctx, s.work, e),
-		visited:      map[messageRef]bool{},
-		unattributed: map[messageRef]bool{},
+
+	r := s.newEraser(ctx, e, sources)
+	result, err := r.run(ctx)
+	return result, r.unverified, err
+}
+
+func (s *Store) newEraser(ctx context.Context, e inbox.Erasure, sources erasure.Sources) *eraser {
+	return &eraser{
+		operator:       s.operator,
+		erasure:        e,
+		sources:        sources,
+		caller:         prepareCaller(ctx, s.work, e),
+		visited:        map[messageRef]bool{},
+		derived:        map[messageRef]string{},
+		neededBySpared: map[messageRef]bool{},
+		unattributed:   map[messageRef]bool{},
 	}
+}
+
+// run performs the erasure. The result lists the unfinished messages in the order of their rows.
+func (r *eraser) run(ctx context.Context) (inbox.EraseResult, error) {
 	result, err := r.result(r.eraseAll(ctx))
 	result.Unattributed = len(r.unattributed)
-	return result, r.unverified, err
+	slices.SortFunc(result.Unfinished, func(a, b inbox.UnfinishedMessage) int {
+		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Consumer, b.Consumer), cmp.Compare(a.MessageID, b.MessageID))
+	})
+	return result, err
 }
 
 // checkErase fails if the role cannot perform all of e. It changes nothing.
@@ -126,8 +164,15 @@ type eraser struct {
 	caller       eraseCaller
 	visited      map[messageRef]bool // the messages already visited, because several scans can find the same one
 	stayedLocked []lockedMessage     // the messages that stayed locked, for a second attempt in eraseAll
-	derived      []derivedMessage    // the erased messages whose IDs contain a hash, for deleteDerived
 	hasThrottles bool                // the erasure includes the tables of package router/throttle; checkAccess sets it
+
+	// derived maps the messages whose IDs contain a hash to their original IDs, or to "" if that ID is not known yet.
+	// deleteDerived deletes those that are erased.
+	derived map[messageRef]string
+
+	// neededBySpared holds the inbox rows under the delivered IDs of spared "ID#DIGEST" rows, which are spared too.
+	// Such a row runs under the delivered ID, and would be skipped as a duplicate if that ID were erased.
+	neededBySpared map[messageRef]bool
 
 	// unattributed holds the unfinished or dead messages whose tenant is unknown. They are not erased, although
 	// they may be the tenant's.
@@ -165,7 +210,8 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	if callerHasOtherTx {
 		r.lockedCount = 0
 		for _, m := range r.stayedLocked {
-			if err := r.countResult(r.eraseInCallersTx(m, r.operator.dedup.lockWait)); err != nil {
+			plan, err := r.eraseInCallersTx(m, r.operator.dedup.lockWait)
+			if err := r.countResult(m.messageRef, plan, err); err != nil {
 				return err
 			}
 		}
@@ -209,7 +255,8 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return err
 	}
 
-	if !r.hasThrottles {
+	// The rate limits still apply to the spared messages.
+	if !r.hasThrottles || r.total.Spared > 0 {
 		return nil
 	}
 	return r.eraseThrottles(ctx)
@@ -271,7 +318,7 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 	id := r.erasure.MessageID
 	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 		// The consumer is empty because only rows.allConsumers is used, which has the rows of all consumers.
-		// eraseCandidate skips repeated consumers, and those that the erasure does not select.
+		// eraseEach skips repeated consumers, and those that the erasure does not select.
 		rows, err := r.operator.facts.readMessage(ctx, "", id)
 		if err != nil {
 			return err
@@ -297,10 +344,19 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 		return err
 	}
 
-	for _, consumer := range consumers {
-		if err := r.eraseCandidate(ctx, messageRef{consumer: consumer, id: id}); err != nil {
+	// A spared "ID#DIGEST" row spares the message's own rows too, so it must be known first.
+	if r.erasure.FinishedOnly {
+		if err := r.eraseDigestRows(ctx); err != nil {
 			return err
 		}
+	}
+
+	var own []messageRef
+	for _, consumer := range consumers {
+		own = append(own, messageRef{consumer: consumer, id: id})
+	}
+	if err := r.eraseEach(ctx, own); err != nil {
+		return err
 	}
 
 	if err := r.eraseDigestRows(ctx); err != nil {
@@ -328,16 +384,42 @@ func (r *eraser) eraseReused(ctx context.Context) error {
 		return err
 	}
 
+	for _, m := range found {
+		r.noteIfReused(m, r.erasure.MessageID)
+	}
+
 	return r.eraseEach(ctx, found)
 }
 
-// eraseEach erases messages in order, and stops at the first error.
-func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
-	for _, m := range messages {
-		if err := r.eraseCandidate(ctx, m); err != nil {
+// eraseEach erases the messages that a scan or a lookup by ID has found, in order, and stops at the first error. It
+// handles each message once. It skips the messages of the calling handler, and of consumers that the erasure does not
+// select.
+func (r *eraser) eraseEach(ctx context.Context, found []messageRef) error {
+	var selected []messageRef
+	for _, m := range found {
+		isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
+		if r.visited[m] || isMarker || !r.isInConsumerAndNotCaller(m) {
+			continue
+		}
+
+		r.visited[m] = true
+		selected = append(selected, m)
+	}
+
+	for page := range slices.Chunk(selected, erasePageSize) {
+		// LoadShared queries the outbox for whether other messages share the ID, and does nothing if m has no source. It
+		// must precede the page's transactions, inside which the query could need a second connection.
+		for _, m := range page {
+			if err := r.sourceOf(m.id).LoadShared(ctx); err != nil {
+				return err
+			}
+		}
+
+		if err := r.erasePage(ctx, page); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -381,19 +463,26 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 		return err
 	}
 
+	var found []messageRef
 	for _, row := range slices.Backward(rows) {
 		// The original of an edited message is stored under its consumer's name plus a suffix, which OriginalOwner
 		// removes. A real consumer's name can end with that suffix too, so both names are tried. If they are equal,
-		// eraseCandidate skips the second.
+		// eraseEach skips the second.
 		owner, _ := rowformat.OriginalOwner(row.consumer)
 		for _, consumer := range []string{owner, row.consumer} {
-			if err := r.eraseCandidate(ctx, messageRef{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
-				return err
-			}
+			found = append(found, messageRef{consumer: rowformat.Consumer(consumer), id: row.id})
 		}
 	}
 
-	return nil
+	// A spared "ID#DIGEST" row spares the rows of its delivered ID too, so it must be known first.
+	if r.erasure.FinishedOnly {
+		hasPlainID := func(m messageRef) bool { return !digestIDPattern.MatchString(m.id) }
+		if err := r.eraseEach(ctx, slices.DeleteFunc(slices.Clone(found), hasPlainID)); err != nil {
+			return err
+		}
+	}
+
+	return r.eraseEach(ctx, found)
 }
 
 // scan reads one table in pages, and returns the tenant's rows and the rows that have the ID of a source. A
@@ -403,8 +492,8 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 func (r *eraser) scan(ctx context.Context, statement string) (selected []messageRef, _ error) {
 	type scanned struct {
 		messageRef
-		seq, ofTenant int64   // ofTenant is not 0 if the row belongs to the tenant
-		metadata      *string // set for an unfinished message without a tenant
+		seq, ofTenant   int64 // ofTenant is not 0 if the row belongs to the tenant
+		tenantIsUnknown bool  // the message is unfinished or dead, and may still get a tenant
 	}
 
 	// Each page starts after last, so the first value must precede every row. MinInt64 would overflow if a driver
@@ -412,18 +501,27 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 	last := scanned{seq: -math.MaxInt64}
 	for {
 		// inbox_stored is paged by row number, and the other tables by consumer and message ID.
-		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePageSize}
+		args := []any{r.erasure.Tenant, last.consumer, last.id, scanPageSize}
 		if statement == "scan_messages" {
-			args = []any{r.erasure.Tenant, last.seq, erasePageSize}
+			args = []any{r.erasure.Tenant, last.seq, scanPageSize}
 		}
 
 		page, err := sqlrun.Query(ctx, r.operator.db, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
+			var metadata *string // set for an unfinished message without a tenant
+			var hasIdempotencyKey bool
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.ofTenant}
 			if statement == "scan_messages" {
-				dest = append(dest, &row.metadata)
+				dest = append(dest, &metadata, &hasIdempotencyKey)
 			}
-			err = scan(dest...)
-			return row, err
+			if err := scan(dest...); err != nil {
+				return row, err
+			}
+
+			if metadata != nil {
+				_, origin := rowformat.Parse(row.consumer, row.id, nil, *metadata) // the header needs no payload
+				row.tenantIsUnknown = mayHaveTenant(origin, hasIdempotencyKey)
+			}
+			return row, nil
 		})
 
 		for _, row := range page {
@@ -431,26 +529,19 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 			if row.ofTenant != 0 || r.sourceOf(row.id) != nil {
 				selected = append(selected, row.messageRef)
 			}
-			if row.metadata != nil {
-				r.noteIfUnattributed(row.consumer, row.id, *row.metadata)
+
+			m := messageRef{consumer: rowformat.Consumer(row.consumer), id: row.id}
+			if row.tenantIsUnknown && r.isInConsumerAndNotCaller(m) {
+				r.unattributed[m] = true
 			}
 		}
 
 		if err != nil {
 			return selected, err
 		}
-		if len(page) < erasePageSize {
+		if len(page) < scanPageSize {
 			return selected, nil
 		}
-	}
-}
-
-// noteIfUnattributed adds an unfinished row without a tenant to r.unattributed, if its message may have a tenant.
-func (r *eraser) noteIfUnattributed(queue, id, metadata string) {
-	m := messageRef{consumer: rowformat.Consumer(queue), id: id}
-	_, origin := rowformat.Parse(queue, id, nil, metadata) // the header is in the metadata, so no payload is needed
-	if mayHaveTenant(origin) && r.isInConsumerAndNotCaller(m) {
-		r.unattributed[m] = true
 	}
 }
 
@@ -459,42 +550,19 @@ func (r *eraser) isInConsumerAndNotCaller(m messageRef) bool {
 	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.messages, m)
 }
 
-// eraseCandidate erases a message that a scan or a lookup by ID has found. It skips the messages of the calling
-// handler, and of consumers that the erasure does not select.
-//
-// It handles each message once, and adds it to the counts. A message that stays locked is saved in r.stayedLocked for a
-// second attempt, and a possible copy of a source in r.unverified.
-func (r *eraser) eraseCandidate(ctx context.Context, m messageRef) error {
-	e := r.erasure
-	isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
-	if r.visited[m] || isMarker || !r.isInConsumerAndNotCaller(m) {
-		return nil
-	}
-
-	r.visited[m] = true
-
-	// LoadShared queries the outbox for whether other messages share the ID, and does nothing if m has no source. It
-	// must precede eraseMessage, because inside that transaction the query could need a second connection.
-	if err := r.sourceOf(m.id).LoadShared(ctx); err != nil {
-		return err
-	}
-
+// eraseOne erases a message in a separate transaction, and adds it to the result. A message that stays locked is saved in
+// r.stayedLocked for a second attempt.
+func (r *eraser) eraseOne(ctx context.Context, m messageRef) error {
 	if r.caller.yieldsTo(m) {
 		return r.eraseOrYield(ctx, m)
 	}
 
-	plan, err := r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait)
+	plan, err := r.eraseMessage(ctx, r.erasure, m, r.operator.dedup.lockWait)
 	if r.isLockConflict(err) {
 		r.stayedLocked = append(r.stayedLocked, lockedMessage{messageRef: m, plan: plan})
 	}
-	if err == nil && plan.originalID != "" {
-		r.derived = append(r.derived, derivedMessage{messageRef: m, originalID: plan.originalID})
-	}
-	if plan.unverified {
-		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
-	}
 
-	return r.countResult(plan, err)
+	return r.countResult(m, plan, err)
 }
 
 // eraseInCallersTx erases a locked message in the caller's transaction. The lock may be the caller's, for
@@ -522,7 +590,7 @@ func (r *eraser) isLockConflict(err error) bool {
 }
 
 // countResult records the result of erasing one message. It returns err, unless the message was locked.
-func (r *eraser) countResult(plan erasePlan, err error) error {
+func (r *eraser) countResult(m messageRef, plan erasePlan, err error) error {
 	if r.isLockConflict(err) {
 		r.lockedCount++
 		return nil
@@ -531,16 +599,45 @@ func (r *eraser) countResult(plan erasePlan, err error) error {
 		return err
 	}
 
-	r.add(plan.counts)
-
+	r.addToResult(m, plan)
 	return nil
+}
+
+// addToResult records that plan was applied to m, or needs no write.
+func (r *eraser) addToResult(m messageRef, plan erasePlan) {
+	r.add(plan.counts)
+	for _, unfinished := range plan.unfinished {
+		r.total.Unfinished = append(r.total.Unfinished, unfinished.UnfinishedMessage)
+	}
+
+	if plan.unverified {
+		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
+	}
+	if plan.originalID != "" {
+		r.derived[m] = plan.originalID
+	}
+
+	isSpared := plan.counts.Spared > 0
+	if plan.unattributed {
+		r.unattributed[m] = true
+	}
+	if isSpared || !plan.isEmpty() { // another row, an attempt or an outbox message has shown the tenant
+		delete(r.unattributed, m)
+	}
+
+	if isSpared && plan.isCopy {
+		r.sourceOf(m.id).Retain()
+	}
+	if match := digestIDPattern.FindStringSubmatch(m.id); isSpared && match != nil {
+		r.neededBySpared[messageRef{consumer: m.consumer, id: match[1]}] = true
+		r.neededBySpared[messageRef{consumer: rowformat.DeadHookConsumer(m.consumer), id: match[1]}] = true
+	}
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
 //
 // wait is the lock timeout. eraseMessage starts again if the rows change between reading and locking them, and only
-// plans if e is a dry run. It returns the plan, whose counts only countResult adds to the total. A message that
-// turns out to be selected is removed from r.unattributed.
+// plans if e is a dry run. It returns the plan, which only countResult adds to the result.
 func (r *eraser) eraseMessage(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -560,7 +657,7 @@ func (r *eraser) eraseMessage(
 				return err
 			}
 
-			plan, err = r.planWithSources(ctx, rows, attempts[m.consumer])
+			plan, err = r.planMessage(ctx, e, rows, attempts[m.consumer])
 			if err != nil {
 				return err
 			}
@@ -574,11 +671,50 @@ func (r *eraser) eraseMessage(
 		}, eraseTxOption(e))
 	})
 
-	if !plan.isEmpty() { // another row, an attempt or an outbox message has shown the tenant
-		delete(r.unattributed, m)
+	return plan, err
+}
+
+// planMessage returns what e does to one message, in the transaction of ctx. The plan holds only for the given rows.
+// Whoever applies it locks and rereads them first, so FinishedOnly also spares a message that is replayed in between.
+func (r *eraser) planMessage(ctx context.Context, e inbox.Erasure, c *messageRows, attempts map[string]int) (erasePlan, error) {
+	plan, err := r.planWithSources(ctx, c, attempts)
+	if err != nil {
+		return plan, err
 	}
 
-	return plan, err
+	// An erasure without an ID notices the messages of unknown tenant in its scan.
+	if e.MessageID != "" && e.Tenant != "" && plan.isEmpty() {
+		plan.unattributed, err = r.hasUnknownTenant(ctx, c)
+		if err != nil {
+			return plan, err
+		}
+	}
+
+	if !e.FinishedOnly {
+		return plan, nil
+	}
+
+	// An erasure by ID also plans the record of a dead hook as a message. It belongs to the dead message.
+	isHookOfUnfinished := rowformat.IsDeadHookConsumer(c.consumer) && c.allConsumers.hasUnfinished(c.consumer)
+	isNeeded := isHookOfUnfinished || r.neededBySpared[c.ref()]
+	if isNeeded && len(plan.unfinished) == 0 {
+		return erasePlan{messageExists: plan.messageExists}, nil
+	}
+	return plan.sparingUnfinished(), nil
+}
+
+// hasUnknownTenant reports whether a message is unfinished or dead, and may still get a tenant.
+func (r *eraser) hasUnknownTenant(ctx context.Context, c *messageRows) (bool, error) {
+	row := c.currentRow()
+	if c.inboxRow != nil || row == nil || row.isFinished() || row.Tenant != "" {
+		return false, nil
+	}
+
+	stored, err := readRecord(ctx, r.operator.db, row.Seq)
+	if stored == nil {
+		return false, err
+	}
+	return mayHaveTenant(stored.origin, row.IdempotencyKey != ""), nil
 }
 
 // eraseTxOption returns the option of a transaction that erases data, or only counts it in a dry run.
@@ -649,6 +785,7 @@ func (r *eraser) planWithSources(
 		plan.unverified = matches || (source.Erased && !source.IDIsShared)
 	case matches, onlyErrorTexts && !source.IDIsShared:
 		plan = anyTenantPlan
+		plan.isCopy = true
 	default:
 		plan.unverified = true
 	}
@@ -714,6 +851,16 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 		}
 
 		for consumer, tenants := range delivered {
+			if e.FinishedOnly {
+				rows, err := r.operator.facts.readMessage(ctx, consumer, e.MessageID)
+				if err != nil {
+					return err
+				}
+				if isSpared := len(planErasure(e, rows, own[consumer]).unfinished) > 0; isSpared {
+					continue
+				}
+			}
+
 			for tenant, n := range tenants {
 				selected := (e.Consumer == "" || e.Consumer == consumer) && (e.Tenant == "" || e.Tenant == tenant)
 				if own[consumer][tenant] == 0 || !selected {

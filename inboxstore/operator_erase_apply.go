@@ -18,7 +18,7 @@ import (
 // applyErasure carries out a plan in the transaction of ctx. It returns errRowsChanged if the message has changed since
 // c was read, and the caller then starts again.
 func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRows, plan erasePlan) error {
-	if plan.cancels || plan.deletesFailureCount || plan.needsStrippedRow {
+	if plan.locksFailureCount() {
 		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
 		// which may contain the erased data. That write waits for this transaction, and sees the erasure.
 		if err := lockAndDeleteFailureCount(ctx, r.operator.db, c.consumer, c.id); err != nil {
@@ -61,34 +61,26 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 		}
 	}
 
-	// Only a stored row can record the erasure. A processed message that has none gets a stripped row.
 	if plan.needsStrippedRow {
 		if err := r.operator.moveDisplacedDead(ctx, c); err != nil {
 			return err
 		}
-		if err := r.insertStripped(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
-			return err
-		}
 	}
 
-	// An inbox row under the consumer's former name deduplicates the message too, so it must record the erasure as well.
-	ofFormerName := slices.DeleteFunc(slices.Clone(plan.digests), func(key inbox.Key) bool {
-		return key.Consumer == c.consumer || rowformat.IsDeadHookConsumer(key.Consumer)
-	})
-	if err := r.insertStripped(ctx, ofFormerName...); err != nil {
-		return err
-	}
-
-	if err := r.eraseDigests(ctx, plan.digests...); err != nil {
-		return err
-	}
-	if err := r.eraseInIntakes(ctx, plan.rows); err != nil {
+	var marks inboxRowMarks
+	marks.addMessage(e, c, plan)
+	if err := r.applyMarks(ctx, marks); err != nil {
 		return err
 	}
 
 	// Delete the message's history of attempts. If e names a tenant, the entries of other tenants remain.
 	_, err = r.operator.db.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
 	return err
+}
+
+// locksFailureCount reports whether applying p must lock and delete the message's failure count, even if it has none.
+func (p erasePlan) locksFailureCount() bool {
+	return p.cancels || p.deletesFailureCount || p.needsStrippedRow
 }
 
 // deleteDisplaced deletes the displaced rows among the selected ones, also from c, and returns the others. It must
@@ -107,45 +99,6 @@ func (r *eraser) deleteDisplaced(ctx context.Context, c *messageRows, selected [
 	}
 
 	return others, nil
-}
-
-// eraseInIntakes marks the inbox rows that the messages in the given locked rows have in their intakes as erased, and
-// removes their digests. An intake can have another consumer, ID and tenant, so the erasure may not select it.
-func (r *eraser) eraseInIntakes(ctx context.Context, rows []*fact) error {
-	for _, row := range rows {
-		in := row.origin.Intake
-		if !in.HasRow() {
-			continue
-		}
-
-		// While the message is dead, the ID in the intake is free for another message.
-		ownsIntakeRow := in.Retained || (row.state != storedDead && !row.isOriginal)
-		if !ownsIntakeRow {
-			if err := r.eraseDigests(ctx, in.HookKey()); err != nil {
-				return err
-			}
-			continue
-		}
-
-		if err := r.insertStripped(ctx, in.Key()); err != nil {
-			return err
-		}
-		if err := r.eraseDigests(ctx, in.Key(), in.HookKey()); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// eraseDigests removes the digests from the inbox rows with the given consumers and IDs.
-func (r *eraser) eraseDigests(ctx context.Context, keys ...inbox.Key) error {
-	if len(keys) == 0 {
-		return nil
-	}
-
-	_, err := r.operator.db.Exec(ctx, "erase_digests", messageList(keys))
-	return err
 }
 
 // eraseRow removes the content of a finished row and marks it as erased. A row in any other state is deleted.
@@ -182,16 +135,7 @@ func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string
 	// skipped.
 	if c.inboxRow == nil {
 		for _, key := range c.keys(row) {
-			key.Tenant = cmp.Or(key.Tenant, tenant)
-			key.Digest = 0
-
-			// A dead message has freed its idempotency key, so that a corrected message can use it. An idempotency
-			// key is also scoped by its tenant, so it is not reserved under a tenant that the row did not have.
-			if row.state == storedDead || row.Tenant != key.Tenant {
-				key.IdempotencyKey = ""
-			}
-
-			if err := r.reserveErasedKey(ctx, c, key); err != nil {
+			if err := r.reserveErasedKey(ctx, c, erasedKey(key, row, tenant)); err != nil {
 				return 0, err
 			}
 		}
@@ -212,6 +156,20 @@ func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string
 
 	const noDigest = 0
 	return seq, r.operator.markCanceled(ctx, c, seq, noDigest)
+}
+
+// erasedKey returns the key of the inbox row that an erasure inserts for key, one of the keys of the message in row.
+func erasedKey(key inbox.Key, row *fact, tenant string) inbox.Key {
+	key.Tenant = cmp.Or(key.Tenant, tenant)
+	key.Digest = 0
+
+	// A dead message has freed its idempotency key, so that a corrected message can use it. An idempotency
+	// key is also scoped by its tenant, so it is not reserved under a tenant that the row did not have.
+	if row.state == storedDead || row.Tenant != key.Tenant {
+		key.IdempotencyKey = ""
+	}
+
+	return key
 }
 
 // reserveErasedKey inserts an inbox row for key, one of the keys of the message in c. If another message has the
@@ -245,7 +203,7 @@ func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox
 		}
 
 		// The message's own row records the erasure only for its ID.
-		return r.insertStripped(ctx, key)
+		return r.applyMarks(ctx, inboxRowMarks{stripped: []messageRef{refOf(key)}})
 	}
 
 	return nil

@@ -112,15 +112,16 @@ func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 		return errYield
 	}
 
-	return r.countResult(plan, err)
+	return r.countResult(m, plan, err)
 }
 
 // asIfFinished returns p adjusted for a message that is unfinished now, but will be finished when the erasure takes
 // effect, for example because its handler will have committed. A plan for an unfinished message cancels it. The
-// adjusted plan cancels nothing, and counts only the stored rows whose content is removed.
+// adjusted plan cancels only displaced messages, and counts only the stored rows whose content is removed.
 func (p erasePlan) asIfFinished() erasePlan {
 	p.cancels = false
-	p.counts.Canceled = 0
+	p.unfinished = slices.DeleteFunc(slices.Clone(p.unfinished), func(m unfinishedMessage) bool { return !m.displaced })
+	p.counts.Canceled = len(p.unfinished)
 	p.counts.Messages = len(p.rows)
 	return p
 }
@@ -133,7 +134,8 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	// Outside leased mode, ctx carries that transaction. It already holds the message's locks, and has marked the
 	// message as processed or, for a dead hook, as dead.
 	if r.caller.Mode != delivery.InLease {
-		return r.countResult(r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait))
+		plan, err := r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait)
+		return r.countResult(m, plan, err)
 	}
 
 	// In leased mode, that transaction begins only after the handler has succeeded. Defer makes it call erase then.
@@ -148,15 +150,22 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 		// Defer fails if the handler has already returned, so the message is erased now, like any other.
 		// DetachIfPossible removes any transaction from ctx, unless a second transaction would have to wait for it.
 		if !deferred {
-			return r.countResult(r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
+			plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait)
+			return r.countResult(m, plan, err)
 		}
 	}
 
 	// Erase must return its counts now, before the deferred erasure has run. A dry run computes them from the
 	// message's rows without changing anything. It sees a running message and plans to cancel it, which
-	// asIfFinished corrects.
+	// asIfFinished corrects. FinishedOnly applies only after that correction.
 	dry := e
 	dry.DryRun = true
+	dry.FinishedOnly = false
 	plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
-	return r.countResult(plan.asIfFinished(), err)
+
+	plan = plan.asIfFinished()
+	if e.FinishedOnly {
+		plan = plan.sparingUnfinished()
+	}
+	return r.countResult(m, plan, err)
 }

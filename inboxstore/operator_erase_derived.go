@@ -1,7 +1,9 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -17,6 +19,18 @@ import (
 type derivedMessage struct {
 	messageRef
 	originalID string
+}
+
+// noteIfReused adds a message with a "reused-" ID to r.derived, even if an earlier erasure has removed its data.
+// originalID is "" if it is unknown.
+//
+// The message may be running. Unlike an "ID#DIGEST" row, it needs no row to keep its handler's error from being stored;
+// see requireUnerased.
+func (r *eraser) noteIfReused(m messageRef, originalID string) {
+	isMessage := !rowformat.IsDeadHookConsumer(m.consumer)
+	if rowformat.IsReused(m.id) && isMessage && r.isInConsumerAndNotCaller(m) {
+		r.derived[m] = cmp.Or(r.derived[m], originalID)
+	}
 }
 
 // originalIDOfDeletable returns the ID from which c.id is derived. It returns "" if there is none, or if the rows must
@@ -55,7 +69,8 @@ func originalIDOfDeletable(e inbox.Erasure, c *messageRows) string {
 func (c *messageRows) isRedundantAfterErasure(original *messageRows) bool {
 	// The idempotency key must keep other messages from repeating the effect.
 	reservesKey := c.inboxRow != nil && c.inboxRow.IdempotencyKey != ""
-	if reservesKey || slices.ContainsFunc(c.stored, (*fact).hasData) {
+	isErased := len(c.stored) > 0 && !slices.ContainsFunc(c.stored, (*fact).hasData)
+	if reservesKey || !isErased {
 		return false
 	}
 
@@ -72,7 +87,19 @@ func (c *messageRows) isRedundantAfterErasure(original *messageRows) bool {
 // deleteDerived deletes the rows of the derived messages that have become redundant, each in a separate transaction. It
 // must follow the erasure of their original IDs.
 func (r *eraser) deleteDerived(ctx context.Context) error {
-	for _, m := range r.derived {
+	if r.erasure.DryRun {
+		return nil
+	}
+	if err := r.findOriginalIDs(ctx); err != nil {
+		return err
+	}
+
+	for _, ref := range slices.SortedFunc(maps.Keys(r.derived), compareMessages) {
+		m := derivedMessage{messageRef: ref, originalID: r.derived[ref]}
+		if m.originalID == "" {
+			continue
+		}
+
 		err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 			return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error { return r.deleteIfRedundant(ctx, m) })
 		}, eraseTxOption(r.erasure))
@@ -81,6 +108,33 @@ func (r *eraser) deleteDerived(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// findOriginalIDs completes r.derived for the "reused-" messages whose stored rows no longer name their original IDs. A
+// "reused-" ID starts with a hash of that ID, so the function reads the inbox table once more, and hashes each ID.
+//
+// An ID that no inbox row confirms stays unknown, because it could be the application's own.
+func (r *eraser) findOriginalIDs(ctx context.Context) error {
+	byRange := map[string][]messageRef{}
+	for m, originalID := range r.derived {
+		if originalID == "" {
+			from := ident.RangeOfReused(m.id)
+			byRange[from] = append(byRange[from], m)
+		}
+	}
+	if len(byRange) == 0 {
+		return nil
+	}
+
+	return r.scanInboxRows(ctx, func(page []scannedInboxRow) error {
+		for _, row := range page {
+			from, _ := ident.ReusedRange(row.id)
+			for _, m := range byRange[from] {
+				r.derived[m] = row.id
+			}
+		}
+		return nil
+	})
 }
 
 func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error {

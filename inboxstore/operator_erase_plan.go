@@ -1,7 +1,7 @@
 package inboxstore
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -27,6 +27,9 @@ type erasePlan struct {
 	tenant              string  // the message's tenant, if known
 	counts              inbox.EraseResult
 
+	// unfinished lists the messages that counts.Canceled or counts.Spared counts.
+	unfinished []unfinishedMessage
+
 	// originalID is set once the plan is applied, if the message's rows may be deleted; see originalIDOfDeletable.
 	originalID string
 
@@ -36,6 +39,18 @@ type erasePlan struct {
 	// unverified is set if the message is not selected, but may be a copy of the tenant's outbox message. The eraser
 	// sets it after planErasure, and lists such messages for the operator.
 	unverified bool
+
+	// isCopy is set if only the tenant's outbox message selects the message; see planWithSources.
+	isCopy bool
+
+	// unattributed is set if an erasure by ID and tenant skips the message, because its tenant is unknown.
+	unattributed bool
+}
+
+// unfinishedMessage is an unfinished or dead message that an erasure selects.
+type unfinishedMessage struct {
+	inbox.UnfinishedMessage
+	displaced bool // a different message holds the ID
 }
 
 // planErasure returns what e does to c, one consumer's rows of one message. attempts holds the number of errors in
@@ -124,16 +139,58 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		p.counts.Errors++
 	}
 
-	if p.cancels {
-		p.counts.Canceled = 1
+	// If no selected row represents the message, as when only the broker has it, it has not been counted above.
+	if p.cancels && !slices.Contains(p.rows, current) {
+		p.counts.Messages++
+	}
 
-		// If no selected row represents the message, as when only the broker has it, it has not been counted above.
-		if !slices.Contains(p.rows, current) {
-			p.counts.Messages++
+	p.unfinished = c.unfinishedIn(p)
+	p.counts.Canceled = len(p.unfinished)
+
+	return p
+}
+
+// unfinishedIn returns the messages that could still run or be replayed, unless p is applied.
+func (c *messageRows) unfinishedIn(p erasePlan) (messages []unfinishedMessage) {
+	describe := func(row *fact, state inbox.State) unfinishedMessage {
+		m := inbox.UnfinishedMessage{State: state, Consumer: c.consumer, Topic: row.Topic, MessageID: c.id, Seq: row.Seq}
+		return unfinishedMessage{UnfinishedMessage: m, displaced: row.displaced}
+	}
+
+	// The unfinished rows of a processed message are left over from earlier deliveries, and would be skipped.
+	current := c.currentRow()
+	deletesCurrent := slices.Contains(p.rows, current) && !current.isFinished() && !c.isProcessed()
+	if p.cancels || deletesCurrent {
+		var noRenames renameTimes // the state of the consumer's own rows, which the lists show
+		state := c.allConsumers.rowsOfConsumer(c.consumer, c.id, noRenames).state()
+		messages = append(messages, describe(cmp.Or(current, c.failure, c.inboxRow), state))
+	}
+
+	for _, row := range p.rows {
+		if row.displaced {
+			const processed, running, reported = false, false, false // the other rows belong to a different message
+			messages = append(messages, describe(row, row.reportedState(processed, running, reported)))
 		}
 	}
 
-	return p
+	return messages
+}
+
+// sparingUnfinished returns p for an erasure with FinishedOnly.
+//
+// If p would cancel a message, the result changes nothing at all. That also spares a finished message with the same
+// consumer and ID, because only its digest keeps the unfinished one from being skipped as its duplicate.
+func (p erasePlan) sparingUnfinished() erasePlan {
+	if len(p.unfinished) == 0 {
+		return p
+	}
+
+	return erasePlan{
+		messageExists: p.messageExists,
+		isCopy:        p.isCopy,
+		unfinished:    p.unfinished,
+		counts:        inbox.EraseResult{Spared: len(p.unfinished)},
+	}
 }
 
 // planDisplacedErasure is planErasure for the displaced messages of a tenant, whose ID a message without that tenant has
@@ -152,7 +209,8 @@ func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int
 	remainsInMainQueue := func(f *fact) bool { return f.queue == c.consumer && !f.displaced }
 	p.needsStrippedRow = c.isProcessed() && c.inboxRow.digest != 0 && !slices.ContainsFunc(c.stored, remainsInMainQueue)
 
-	p.counts = inbox.EraseResult{Messages: len(p.rows), Errors: attempts[tenant] + attempts[""]}
+	p.unfinished = c.unfinishedIn(p)
+	p.counts = inbox.EraseResult{Messages: len(p.rows), Canceled: len(p.unfinished), Errors: attempts[tenant] + attempts[""]}
 	if p.deletesFailureCount {
 		p.counts.Errors++
 	}
@@ -203,25 +261,9 @@ func coversID(e inbox.Erasure, id string) bool {
 
 // mayHaveTenant reports whether a row without a tenant may still belong to one. That is so if a broker's message was
 // stored before the inbox stage computed its key, because a middleware may set the tenant on the way there.
-func mayHaveTenant(origin rowformat.Origin) bool { return origin.Broker && !origin.KeyConfirmed }
-
-// eraseProgress sums the results of an erasure.
-type eraseProgress struct {
-	total       inbox.EraseResult
-	lockedCount int // messages that another transaction locked for too long
-}
-
-func (p *eraseProgress) add(counts inbox.EraseResult) {
-	p.total.Messages += counts.Messages
-	p.total.Canceled += counts.Canceled
-	p.total.Errors += counts.Errors
-}
-
-// result returns the results of Erase. If err is nil but messages have stayed locked, the error is
-// [inbox.ErrInFlight].
-func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
-	if err == nil && p.lockedCount > 0 {
-		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.lockedCount, inbox.ErrInFlight)
-	}
-	return p.total, wrap("erase", err)
+//
+// A reliable empty key shows that the consumer has no IdempotencyKey function, so none of its messages gets a tenant.
+func mayHaveTenant(origin rowformat.Origin, hasIdempotencyKey bool) bool {
+	consumerHasNoTenants := origin.KeyFromMessage && !hasIdempotencyKey
+	return origin.Broker && !origin.KeyConfirmed && !consumerHasNoTenants
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
@@ -14,20 +13,20 @@ import (
 // file marks such messages as erased: it inserts a stripped row, one without content, into inbox_stored. That row
 // makes ForgetProcessed keep the inbox row, and the purge deletes the two together.
 
-// markProcessed marks the tenant's processed messages that the erasure has not found through their other rows. It
-// reads the whole inbox table in pages, ordered by consumer and ID, and uses one transaction per page.
-func (r *eraser) markProcessed(ctx context.Context) error {
-	type scanned struct {
-		messageRef
-		tenant    *string // nil unless the message is processed
-		hasDigest bool
-	}
+// scannedInboxRow is a row of the statement scan_processed.
+type scannedInboxRow struct {
+	messageRef
+	tenant    *string // nil unless the message is processed
+	hasDigest bool
+}
 
+// scanInboxRows reads the whole inbox table in pages, ordered by consumer and ID, and calls fn for each page.
+func (r *eraser) scanInboxRows(ctx context.Context, fn func([]scannedInboxRow) error) error {
 	var last messageRef
 	for {
 		// scan_processed returns the next inbox rows after last, in any state.
-		args := []any{last.consumer, last.id, erasePageSize}
-		page, err := sqlrun.Query(ctx, r.operator.db, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
+		args := []any{last.consumer, last.id, scanPageSize}
+		page, err := sqlrun.Query(ctx, r.operator.db, "scan_processed", args, func(scan sqlrun.Scan) (row scannedInboxRow, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant, &row.hasDigest)
 			return row, err
 		})
@@ -35,47 +34,77 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 			return err
 		}
 
-		var selected []inbox.Key
-		for _, row := range page {
-			last = row.messageRef
-
-			isProcessed := row.tenant != nil
-			if !isProcessed || r.visited[row.messageRef] {
-				continue
-			}
-
-			isOwn := r.isInConsumerAndNotCaller(row.messageRef)
-			mayBeRelated := row.hasDigest && r.mayBeOtherNameOfConsumer(row.consumer)
-			if !isOwn && !mayBeRelated {
-				continue
-			}
-
-			covered, err := r.coversProcessed(ctx, row.id, *row.tenant)
-			if err != nil {
-				return err
-			}
-			if !covered {
-				continue
-			}
-
-			if isOwn {
-				selected = append(selected, inbox.Key{Consumer: row.consumer, MessageID: row.id})
-				continue
-			}
-
-			// The plan for the consumer's message decides whether the row belongs to it.
-			if err := r.eraseCandidate(ctx, messageRef{consumer: r.erasure.Consumer, id: row.id}); err != nil {
-				return err
-			}
-		}
-
-		if err := r.markPage(ctx, selected); err != nil {
+		if err := fn(page); err != nil {
 			return err
 		}
-		if len(page) < erasePageSize {
+		if len(page) < scanPageSize {
 			return nil
 		}
+		last = page[len(page)-1].messageRef
 	}
+}
+
+// markProcessed marks the tenant's processed messages that the erasure has not found through their other rows.
+func (r *eraser) markProcessed(ctx context.Context) error {
+	// The tenant's rows can be spread thinly over the table, so a page to mark collects those of several scanned pages.
+	var selected []messageRef
+	err := r.scanInboxRows(ctx, func(page []scannedInboxRow) error {
+		own, related, err := r.selectProcessed(ctx, page)
+		if err != nil {
+			return err
+		}
+
+		selected = append(selected, own...)
+		for len(selected) >= erasePageSize {
+			if err := r.markPage(ctx, selected[:erasePageSize]); err != nil {
+				return err
+			}
+			selected = selected[erasePageSize:]
+		}
+
+		return r.eraseEach(ctx, related)
+	})
+	if err != nil {
+		return err
+	}
+
+	return r.markPage(ctx, selected)
+}
+
+// selectProcessed returns the processed messages in page that the erasure covers and has not visited. related lists the
+// messages of the erasure's consumer that may have a row under another name, which only their plans can decide.
+func (r *eraser) selectProcessed(ctx context.Context, page []scannedInboxRow) (own, related []messageRef, _ error) {
+	for _, row := range page {
+		isProcessed := row.tenant != nil
+		if !isProcessed || r.neededBySpared[row.messageRef] {
+			continue
+		}
+
+		isOwn := r.isInConsumerAndNotCaller(row.messageRef)
+		mayBeRelated := row.hasDigest && r.mayBeOtherNameOfConsumer(row.consumer)
+		if !isOwn && !mayBeRelated {
+			continue
+		}
+
+		covered, err := r.coversProcessed(ctx, row.id, *row.tenant)
+		if err != nil {
+			return nil, nil, err
+		}
+		if !covered {
+			continue
+		}
+
+		r.noteIfReused(row.messageRef, "")
+		switch {
+		case r.visited[row.messageRef]:
+		case isOwn:
+			own = append(own, row.messageRef)
+		default:
+			related = append(related, messageRef{consumer: r.erasure.Consumer, id: row.id})
+		}
+	}
+
+	return own, related, nil
 }
 
 // mayBeOtherNameOfConsumer reports whether the erasure has a consumer, and name is that of its dead hook or may be its
@@ -99,49 +128,53 @@ func (r *eraser) coversProcessed(ctx context.Context, id, tenant string) (bool, 
 }
 
 // markPage marks messages and removes their digests, in one transaction. If another transaction locks one of them for
-// too long, markPage erases each message separately, so that the locked one does not hold up the others.
-func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
-	if len(keys) == 0 {
+// too long, markPage leaves them to eraseEach, so that the locked one does not hold up the others.
+func (r *eraser) markPage(ctx context.Context, page []messageRef) error {
+	if len(page) == 0 {
 		return nil
 	}
 
-	// A dead hook's row needs no stripped row, because ForgetProcessed never deletes it. It can lack the tenant, so it
-	// also loses its digest together with the row of its message.
-	isHook := func(key inbox.Key) bool { return rowformat.IsDeadHookConsumer(key.Consumer) }
-	messages := slices.DeleteFunc(slices.Clone(keys), isHook)
-	withHooks := slices.Clone(keys)
-	for _, key := range messages {
-		withHooks = append(withHooks, inbox.Key{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
-	}
-
+	var marked []messageRef
 	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
-		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error {
-			if err := r.insertStripped(ctx, messages...); err != nil {
-				return err
+		rowsByID, err := r.readPage(ctx, page)
+		if err != nil {
+			return err
+		}
+
+		isSpared := func(m messageRef) bool { return r.erasure.FinishedOnly && rowsByID[m.id].hasUnfinished(m.consumer) }
+		marked = slices.DeleteFunc(slices.Clone(page), isSpared)
+
+		var marks inboxRowMarks
+		for _, m := range marked {
+			marks.digests = append(marks.digests, m)
+
+			// A dead hook's row needs no stripped row, because ForgetProcessed never deletes it.
+			if rowformat.IsDeadHookConsumer(m.consumer) {
+				continue
 			}
-			return r.eraseDigests(ctx, withHooks...)
-		})
+			marks.stripped = append(marks.stripped, m)
+
+			// The hook's row can lack the tenant, so it also loses its digest together with the row of its message.
+			marks.digests = append(marks.digests, messageRef{consumer: rowformat.DeadHookConsumer(m.consumer), id: m.id})
+
+			var noRenames renameTimes
+			marks.addTenantlessCopies(r.erasure, rowsByID[m.id].rowsOfConsumer(m.consumer, m.id, noRenames))
+		}
+
+		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error { return r.applyMarks(ctx, marks) })
 	}, eraseTxOption(r.erasure))
 	if !r.isLockConflict(err) {
 		return err
 	}
 
-	for _, key := range keys {
-		if err := r.eraseCandidate(ctx, messageRef{consumer: key.Consumer, id: key.MessageID}); err != nil {
-			return err
-		}
-	}
-
-	return nil
+	return r.eraseEach(ctx, marked)
 }
 
-// insertStripped inserts a stripped, erased row for each processed message. It skips a message that already has a row
-// in its consumer's main queue, because that queue holds only one row per ID.
-func (r *eraser) insertStripped(ctx context.Context, keys ...inbox.Key) error {
-	if len(keys) == 0 {
-		return nil
-	}
-
-	_, err := r.operator.db.Exec(ctx, "insert_stripped", messageList(keys))
-	return err
+// hasUnfinished reports whether a stored row is unfinished or dead, and is deduplicated by the inbox row under name. That
+// is the name of its consumer, or of that consumer's dead hook.
+func (rows facts) hasUnfinished(name string) bool {
+	return slices.ContainsFunc(rows, func(f fact) bool {
+		usesName := name == f.Consumer || name == rowformat.DeadHookConsumer(f.Consumer)
+		return f.table == tableStored && !f.isFinished() && usesName
+	})
 }

@@ -139,13 +139,18 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, c *messageRows, rows [
 		return err
 	}
 
-	// Only the rows are compared, so the consumer's renames are not needed.
-	current := reread.rowsOfConsumer(c.consumer, c.id, nil)
-	if !isSameRow(c.inboxRow, current.inboxRow) || !slices.EqualFunc(c.stored, current.stored, isSameRow) {
+	if !c.isUnchangedIn(reread) {
 		return errRowsChanged
 	}
 
 	return nil
+}
+
+// isUnchangedIn reports whether a later read of the message's ID has found the same inbox row and stored rows.
+func (c *messageRows) isUnchangedIn(reread facts) bool {
+	// Only the rows are compared, so the consumer's renames are not needed.
+	current := reread.rowsOfConsumer(c.consumer, c.id, nil)
+	return isSameRow(c.inboxRow, current.inboxRow) && slices.EqualFunc(c.stored, current.stored, isSameRow)
 }
 
 // isSameRow reports whether two reads of a row found it in the same state. A nil argument is a missing row.

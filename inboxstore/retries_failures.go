@@ -340,18 +340,24 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 		return nil
 	}
 
-	// An erasure leaves an inbox row that says "processed". Without one, the stored rows need not be read.
 	state, err := s.dedup.inboxState(ctx, consumer, id)
 	if err != nil {
 		return err
 	}
-	if state != inboxProcessed {
+
+	// An erasure leaves an inbox row that says "processed". Without one, the stored rows need not be read. The exception
+	// is a "reused-" message, all of whose rows an erasure deletes, also while the inbox delivers it.
+	mayBeDeleted := state == "" && rowformat.IsReused(id) && deliveryClaim(ctx, inbox.Key{Consumer: consumer, MessageID: id}) != nil
+	if state != inboxProcessed && !mayBeDeleted {
 		return nil
 	}
 
 	rows, err := s.facts.readMessage(ctx, consumer, id)
 	if err != nil {
 		return err
+	}
+	if mayBeDeleted && len(rows.stored) == 0 {
+		return inbox.ErrInFlight
 	}
 	if row := rows.currentRow(); row != nil && row.Erased {
 		return inbox.ErrInFlight

@@ -8,7 +8,7 @@
 -- Further arguments: $2 sequence number after which the page starts, $3 page size.
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL.
+-- inbox row, and is otherwise NULL. A sixth says whether the row has an idempotency key.
 -- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- Another tenant's dead row is selected if the inbox row is the tenant's. It must make room for a stripped row.
 -- name: scan_messages
@@ -18,7 +18,8 @@ SELECT o.seq, o.consumer, o.message_id,
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = SUBSTRING_INDEX({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1 THEN 1 ELSE 0 END,
        CASE WHEN o.state NOT IN ('processed', 'canceled') AND o.tenant_id = ''
-                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
+                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END,
+       o.idempotency_key IS NOT NULL
 FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq > $2 ORDER BY o.seq LIMIT $3;
 
 -- Further arguments: $2 consumer and $3 message ID after which the page starts, $4 page size.
@@ -85,10 +86,11 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1 AND message_
 --
 -- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.
 -- name: erase
-UPDATE inbox_stored
-SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = $2, erased_at = {now},
+UPDATE inbox_stored SET {erased}, last_error = $2 WHERE seq = $1;
+
+-- part: erased
+payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, erased_at = {now},
     digest = NULL, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
-WHERE seq = $1;
 
 -- Inserts a stripped, erased row for each listed message that is processed and has no row in its
 -- consumer's main queue.
@@ -122,3 +124,55 @@ UPDATE {messages $1} {inbox_row} SET m.digest = NULL WHERE m.digest IS NOT NULL;
 -- Arguments: $1 sequence number.
 -- name: payload
 SELECT payload FROM inbox_stored WHERE seq = $1;
+
+-- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
+-- postgres/inbox_erase.sql documents their arguments and results.
+
+-- name: find_messages
+{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE, COALESCE(m.digest, 0),
+       m.message_id
+FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)} STRAIGHT_JOIN {message_ids}
+STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = g.id
+UNION ALL
+SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
+       o.due_at, o.finished_at, o.lease_until, k.now, o.erased_at IS NOT NULL, o.stripped, COALESCE(o.digest, 0), o.message_id
+FROM {queues} STRAIGHT_JOIN {message_ids}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer AND o.message_id = g.id
+UNION ALL
+SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now, FALSE, FALSE, 0, f.message_id
+FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)} STRAIGHT_JOIN {message_ids}
+STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = g.id
+ORDER BY 2, 4;
+
+-- part: message_ids
+JSON_TABLE($1, '$[*]' COLUMNS (id VARBINARY(255) PATH '$')) AS g
+
+-- name: count_listed_attempts
+SELECT g.consumer, g.id, a.tenant_id, COUNT(*) FROM {messages $1} {attempts} GROUP BY g.consumer, g.id, a.tenant_id;
+
+-- part: attempts
+STRAIGHT_JOIN inbox_schema_attempts AS a FORCE INDEX (PRIMARY) ON a.box = 'inbox' AND a.name = g.consumer AND a.message_id = g.id
+
+-- name: lock_failures
+INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error)
+SELECT g.consumer, g.id, '', 1, '' FROM {messages $1}
+ON DUPLICATE KEY UPDATE attempts = attempts;
+
+-- name: delete_failures
+DELETE f FROM {messages $1} STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.id;
+
+-- name: lock_available
+SELECT o.seq, o.metadata FROM {seqs $1} {row inbox_stored} {lock o} SKIP LOCKED;
+
+-- name: record_listed
+UPDATE {messages $1} {inbox_row} SET m.state = 'p', m.receipt = NULL, m.lease_until = NULL, m.recorded_at = $3 WHERE m.state = $2;
+
+-- name: cancel_listed
+UPDATE {seqs $1} {row inbox_stored}
+SET o.consumer = {owner o.consumer}, o.state = 'canceled', o.finished_at = $2, o.rejections = 0, o.lane = NULL, {unleased}, o.stripped = FALSE;
+
+-- name: erase_listed
+UPDATE {seqs $1} {row inbox_stored} SET {erased}, last_error = NULL;
+
+-- name: delete_listed_attempts
+DELETE a FROM {messages $1} {attempts} WHERE LENGTH($2) = 0 OR a.tenant_id IN ('', $2);

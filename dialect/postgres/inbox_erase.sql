@@ -8,7 +8,7 @@
 -- Further arguments: $2 sequence number after which the page starts, $3 page size.
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL.
+-- inbox row, and is otherwise NULL. A sixth says whether the row has an idempotency key.
 -- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- Another tenant's dead row is selected if the inbox row is the tenant's. It must make room for a stripped row.
 -- name: scan_messages
@@ -18,7 +18,8 @@ SELECT o.seq, o.consumer, o.message_id,
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = split_part({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1::text THEN 1 ELSE 0 END,
        CASE WHEN o.state NOT IN ('processed', 'canceled') AND o.tenant_id = ''
-                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
+                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END,
+       o.idempotency_key IS NOT NULL
 FROM inbox_stored AS o WHERE o.seq > $2::bigint ORDER BY o.seq LIMIT $3::int;
 
 -- Further arguments: $2 consumer and $3 message ID after which the page starts, $4 page size.
@@ -77,10 +78,11 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1::text AND me
 --
 -- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.
 -- name: erase
-UPDATE inbox_stored
-SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = $2::text, erased_at = now(),
+UPDATE inbox_stored SET {erased}, last_error = $2::text WHERE seq = $1::bigint;
+
+-- part: erased
+payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, erased_at = now(),
     digest = NULL, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
-WHERE seq = $1::bigint;
 
 -- Inserts a stripped, erased row for each listed message that is processed and has no row in its
 -- consumer's main queue.
@@ -106,3 +108,94 @@ WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.i
 -- Arguments: $1 sequence number.
 -- name: payload
 SELECT payload FROM inbox_stored WHERE seq = $1::bigint;
+
+-- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
+
+-- Like find_message for several IDs. The message ID is an extra last column.
+--
+-- Arguments: $1 JSON array of distinct message IDs.
+-- name: find_messages
+SELECT 'taken', m.consumer, m.state::text, 0::bigint, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
+       (extract(epoch FROM m.recorded_at) * 1000000)::bigint, NULL::bigint, (extract(epoch FROM m.lease_until) * 1000000)::bigint,
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false, coalesce(m.digest, 0), m.message_id
+FROM {consumers_of inbox_messages} AS k CROSS JOIN json_array_elements_text($1::text::json) AS g(id) CROSS JOIN LATERAL (
+    SELECT * FROM inbox_messages WHERE consumer = k.consumer AND message_id = g.id OFFSET 0) AS m
+UNION ALL
+SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
+       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
+       (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.erased_at IS NOT NULL, o.stripped, coalesce(o.digest, 0),
+       o.message_id
+FROM {consumers_of inbox_stored} AS k CROSS JOIN json_array_elements_text($1::text::json) AS g(id) CROSS JOIN LATERAL (
+    SELECT * FROM inbox_stored WHERE consumer = k.consumer AND message_id = g.id OFFSET 0) AS o
+UNION ALL
+SELECT 'failed', f.consumer, '', 0::bigint, f.topic, '', '', f.attempts, f.last_error,
+       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false, 0,
+       f.message_id
+FROM {consumers_of inbox_failures} AS k CROSS JOIN json_array_elements_text($1::text::json) AS g(id) CROSS JOIN LATERAL (
+    SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = g.id OFFSET 0) AS f
+ORDER BY 2, 4;
+
+-- Counts the recorded attempts of the listed messages. Columns: consumer, message ID, tenant and count.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
+-- name: count_listed_attempts
+SELECT g.consumer, g.id, a.tenant_id, a.n FROM json_to_recordset($1::text::json) AS g(consumer text, id text) CROSS JOIN LATERAL (
+    SELECT tenant_id, count(*) AS n FROM inbox_schema_attempts WHERE box = 'inbox' AND name = g.consumer AND message_id = g.id GROUP BY tenant_id) AS a;
+
+-- Locks the failure counts of the listed messages, in the given order. A missing count is inserted, so
+-- that its writers wait too. The caller then deletes the counts.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
+-- name: lock_failures
+INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error)
+SELECT g.consumer, g.id, '', 1, '' FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
+ON CONFLICT (consumer, message_id) DO UPDATE SET attempts = f.attempts;
+
+-- Deletes the failure counts of the listed messages.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
+-- name: delete_failures
+DELETE FROM inbox_failures AS f USING json_to_recordset($1::text::json) AS g(consumer text, id text)
+WHERE f.consumer = ANY (ARRAY[g.consumer]) AND f.message_id BETWEEN g.id AND g.id;
+
+-- Locks the given rows, and returns their sequence numbers and metadata. It skips the rows that another
+-- transaction has locked.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: lock_available
+SELECT seq, metadata FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) FOR UPDATE SKIP LOCKED;
+
+-- Like record, for inbox rows without a lease. It sets no digest.
+--
+-- Arguments: $1 JSON array of {consumer, id}, $2 expected state, $3 record time.
+-- name: record_listed
+UPDATE inbox_messages AS m SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $3::bigint * interval '1 microsecond'
+FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
+WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.id AND m.state::text = $2::text;
+
+-- Like cancel, for locked rows without a lease.
+--
+-- Arguments: $1 JSON array of sequence numbers, $2 time of the cancellation.
+-- name: cancel_listed
+UPDATE inbox_stored
+SET consumer = {owner consumer}, state = 'canceled', finished_at = 'epoch'::timestamptz + $2::bigint * interval '1 microsecond', rejections = 0,
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL, stripped = false
+WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+
+-- Like erase, for rows that are not originals of edited messages.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: erase_listed
+UPDATE inbox_stored SET {erased}, last_error = NULL WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+
+-- Like delete_attempts.
+--
+-- Arguments: $1 JSON array of {consumer, id}, $2 tenant, or '' for any.
+-- name: delete_listed_attempts
+DELETE FROM inbox_schema_attempts
+WHERE ctid = ANY (ARRAY(
+    SELECT found.ctid FROM json_to_recordset($1::text::json) AS g(consumer text, id text) CROSS JOIN LATERAL (
+        SELECT a.ctid, a.tenant_id FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND a.name = g.consumer AND a.message_id BETWEEN g.id AND g.id
+        ORDER BY a.message_id DESC, a.failed_at DESC OFFSET 0) AS found
+    WHERE length($2::text) = 0 OR found.tenant_id IN ('', $2::text)));

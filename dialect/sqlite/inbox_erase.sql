@@ -8,7 +8,7 @@
 -- Further arguments: ?2 sequence number after which the page starts, ?3 page size.
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL.
+-- inbox row, and is otherwise NULL. A sixth says whether the row has an idempotency key.
 -- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- Another tenant's dead row is selected if the inbox row is the tenant's. It must make room for a stripped row.
 -- name: scan_messages
@@ -18,7 +18,8 @@ SELECT o.seq, o.consumer, o.message_id,
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = substr({owner o.consumer}, 1, instr(o.consumer || ' (as it was ', ' (as it was ') - 1) AND m.message_id = o.message_id)) = ?1 THEN 1 ELSE 0 END,
        CASE WHEN o.state NOT IN ('processed', 'canceled') AND o.tenant_id = ''
-                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
+                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END,
+       o.idempotency_key IS NOT NULL
 FROM inbox_stored AS o WHERE {seq o} > ?2 ORDER BY o.seq LIMIT ?3;
 
 -- Further arguments: ?2 consumer and ?3 message ID after which the page starts, ?4 page size.
@@ -83,10 +84,11 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND {selecti
 --
 -- Arguments: ?1 sequence number, ?2 the editor's line for the original of an edited message, or NULL.
 -- name: erase
-UPDATE inbox_stored
-SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = ?2, erased_at = {now},
+UPDATE inbox_stored SET {erased}, last_error = ?2 WHERE seq = ?1;
+
+-- part: erased
+payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, erased_at = {now},
     digest = NULL, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
-WHERE seq = ?1;
 
 -- Inserts a stripped, erased row for each listed message that is processed and has no row in its
 -- consumer's main queue.
@@ -116,3 +118,78 @@ WHERE (recorded_at, rowid) IN (
 -- Arguments: ?1 sequence number.
 -- name: payload
 SELECT payload FROM inbox_stored WHERE seq = ?1;
+
+-- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
+-- postgres/inbox_erase.sql documents their arguments and results.
+
+-- name: find_messages
+WITH RECURSIVE taking(consumer) AS (
+    SELECT min(consumer) FROM inbox_messages
+    UNION ALL
+    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
+), storing(consumer) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
+), failing(consumer) AS (
+    SELECT min(consumer) FROM inbox_failures
+    UNION ALL
+    SELECT (SELECT min(f.consumer) FROM inbox_failures AS f WHERE f.consumer > k.consumer) FROM failing AS k WHERE k.consumer IS NOT NULL
+)
+SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
+       m.recorded_at, NULL, m.lease_until,
+       {now}, false, false, coalesce(m.digest, 0), m.message_id
+FROM taking AS k CROSS JOIN json_each(?1) AS g CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND {selective m.message_id = g.value}
+UNION ALL
+SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
+       o.due_at,
+       o.finished_at, o.lease_until,
+       {now}, o.erased_at IS NOT NULL, o.stripped, coalesce(o.digest, 0), o.message_id
+FROM storing AS k CROSS JOIN json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND {selective o.message_id = g.value}
+UNION ALL
+SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
+       f.last_failed_at, NULL, NULL, {now}, false, false, 0, f.message_id
+FROM failing AS k CROSS JOIN json_each(?1) AS g CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND {selective f.message_id = g.value}
+ORDER BY 2, 4;
+
+-- name: count_listed_attempts
+SELECT a.name, a.message_id, a.tenant_id, count(*) FROM {attempts} GROUP BY g.key, a.tenant_id;
+
+-- part: attempts
+json_each(?1) AS g CROSS JOIN inbox_schema_attempts AS a
+    ON a.box = 'inbox' AND a.name = g.value ->> 'consumer' AND {selective a.message_id = g.value ->> 'id'}
+
+-- name: lock_failures
+INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error)
+SELECT g.value ->> 'consumer', g.value ->> 'id', '', 1, '' FROM json_each(?1) AS g WHERE true
+ON CONFLICT (consumer, message_id) DO NOTHING;
+
+-- name: delete_failures
+DELETE FROM inbox_failures INDEXED BY inbox_failures_age
+WHERE (last_failed_at, rowid) IN (
+    SELECT f.last_failed_at, f.rowid FROM json_each(?1) AS g
+    CROSS JOIN inbox_failures AS f ON f.consumer = g.value ->> 'consumer' AND {selective f.message_id = g.value ->> 'id'});
+
+-- name: lock_available
+SELECT o.seq, o.metadata FROM inbox_stored AS o WHERE {listed ?1};
+
+-- name: record_listed
+UPDATE inbox_messages INDEXED BY inbox_messages_age SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = ?3
+WHERE (recorded_at, rowid) IN (
+    SELECT m.recorded_at, m.rowid FROM json_each(?1) AS g
+    CROSS JOIN inbox_messages AS m ON m.consumer = g.value ->> 'consumer' AND {selective m.message_id = g.value ->> 'id'}
+    WHERE m.state = ?2);
+
+-- name: cancel_listed
+UPDATE inbox_stored AS o
+SET consumer = {owner o.consumer}, state = 'canceled', finished_at = ?2, rejections = 0,
+    lease_token = NULL, lease_owner = NULL, lease_until = NULL, stripped = 0
+WHERE {listed ?1};
+
+-- name: erase_listed
+UPDATE inbox_stored AS o SET {erased}, last_error = NULL WHERE {listed ?1};
+
+-- name: delete_listed_attempts
+DELETE FROM inbox_schema_attempts
+WHERE {selective box = 'inbox'} AND (name, message_id, failed_at) IN (
+    SELECT a.name, a.message_id, a.failed_at FROM {attempts} WHERE length(?2) = 0 OR a.tenant_id IN ('', ?2));

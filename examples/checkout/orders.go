@@ -158,12 +158,11 @@ func (s *shop) status(ctx context.Context, id string) (current state, reason str
 // unfinished charge requests. Timeouts and reversals have no tenant, so they still end those orders.
 func (s *shop) erase(ctx context.Context, customer string) error {
 	erasure := inbox.Erasure{Tenant: customer}
-	if _, err := s.inbox.Erase(ctx, erasure); err != nil {
-		return err
-	}
 
-	_, err := s.outbox.Erase(ctx, erasure)
-	return err
+	// The outbox is erased even if the inbox's erasure is incomplete.
+	_, inboxErr := s.inbox.Erase(ctx, erasure)
+	_, outboxErr := s.outbox.Erase(ctx, erasure)
+	return errors.Join(inboxErr, outboxErr)
 }
 
 // exec runs a statement in the transaction of ctx, and reports whether it changed a row.

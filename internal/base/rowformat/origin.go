@@ -78,7 +78,8 @@ type Origin struct {
 	// its next delivery, so an ack from the middlewares does not prove that the message was processed.
 	PassedOn bool `json:"probed,omitempty"`
 	// KeyFromMessage is set if the idempotency key is unconfirmed, but was computed from the message
-	// alone and no middleware is known to change keys. A cancellation then covers the key.
+	// alone and no middleware is known to change keys. A cancellation then covers the key. With an empty
+	// key, it means that the consumer computes neither keys nor tenants.
 	KeyFromMessage bool `json:"key_from_message,omitempty"`
 	// SecondPayload is set if the message has a separate row because another payload was stored under its
 	// ID. Unlike a comparison of the payloads, it survives a restart and an edit.

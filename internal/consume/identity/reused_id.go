@@ -41,7 +41,7 @@ func reusedIDWith(key inbox.Key, detail string) string {
 	// The replay of a "reused-" row runs under the ID of that row. If it needs another such row, that one must stay in
 	// the range of the original ID, or an erasure would miss it.
 	if rowformat.IsReused(key.MessageID) {
-		from = key.MessageID[:len(from)]
+		from = RangeOfReused(key.MessageID)
 	}
 
 	return from + reuseDigest(key, detail)[:halfDigestLength]
@@ -67,6 +67,9 @@ func IsReusedOf(rowID, id string) bool {
 	from, to := ReusedRange(id)
 	return from <= rowID && rowID < to
 }
+
+// RangeOfReused returns the lower bound of the [ReusedRange] that contains rowID, which must be a "reused-" ID.
+func RangeOfReused(rowID string) (from string) { return rowID[:len(reusedPrefix)+halfDigestLength] }
 
 // ReusedRange returns the bounds of the IDs under which other payloads with the given ID are stored. The
 // upper bound is exclusive.

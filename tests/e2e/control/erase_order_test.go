@@ -38,7 +38,7 @@ func eraseWhileLocked(t *testing.T, s stores, lock func(context.Context), erase 
 // SQLite's only writer cannot lock a message during an erasure.
 func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 	run := func(t *testing.T, s stores) {
-		const later, page = 10, 600
+		const later, page = 10, 3000
 		if s.db != nil {
 			s.inbox = inboxstore.New(s.work, inboxstore.LockWait(time.Minute))
 		}
@@ -118,7 +118,7 @@ func TestF3_F5_ErasureFollowsAChangeInItsTransaction(t *testing.T) {
 			f.cancel(ctx, "canceled", true, inbox.StateCanceled)
 			f.reschedule(ctx, "rescheduled", time.Now(), true, inbox.StateAccepted)
 			result, err := f.store.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
-			assert.Equal(t, inbox.EraseResult{Messages: 2, Canceled: 1}, result)
+			assert.Equal(t, inbox.EraseResult{Messages: 2, Canceled: 1}, withoutList(result))
 			return err
 		}))
 

@@ -207,7 +207,7 @@ func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
 
 		globex.bury("reused") // a dead message does not reserve its ID
 		f.redeliver("reused")
-		f.erase(inbox.Erasure{Tenant: "globex"}, inbox.EraseResult{Messages: 1, Errors: f.errorCount(0, "tenant_id = 'globex'")})
+		f.erase(inbox.Erasure{Tenant: "globex"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: f.errorCount(0, "tenant_id = 'globex'")})
 		require.False(t, f.finding("reused", inbox.StateHandled).Erased)
 
 		globex.bury("leased")
@@ -234,9 +234,10 @@ func TestF5_InboxEraseByTenantReadsEveryPage(t *testing.T) {
 		f := newInboxFixture(t, s)
 		f.accept("early", "", 0)
 
-		// The 625 rows of another consumer fill more than the first page of each scan.
+		// The 3,125 rows of another consumer fill more than the first page of each scan.
 		const digits = "(SELECT 0 AS n UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4)"
-		const n, numbers = "a.n * 125 + b.n * 25 + c.n * 5 + d.n", " FROM " + digits + " AS a, " + digits + " AS b, " + digits + " AS c, " + digits + " AS d"
+		const n, numbers = "a.n * 625 + b.n * 125 + c.n * 25 + d.n * 5 + e.n",
+			" FROM " + digits + " AS a, " + digits + " AS b, " + digits + " AS c, " + digits + " AS d, " + digits + " AS e"
 		f.exec("INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata) SELECT -10 - (" + n + "), 'audit', '', " + n + ", '', '{}'" + numbers)
 		f.exec("INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error) SELECT 'audit', " + n + ", '', 1, ''" + numbers)
 		const attempts = "INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text) "
@@ -249,8 +250,8 @@ func TestF5_InboxEraseByTenantReadsEveryPage(t *testing.T) {
 
 		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 2, Canceled: 2, Errors: 3})
 		require.Zero(t, f.count("inbox_failures WHERE consumer = 'billing'")+f.count("inbox_schema_attempts WHERE name = 'billing'"))
-		require.Equal(t, 625, f.count("inbox_schema_attempts"))
-		require.Equal(t, 625, f.count("inbox_stored WHERE state = 'accepted'"))
+		require.Equal(t, 3125, f.count("inbox_schema_attempts"))
+		require.Equal(t, 3125, f.count("inbox_stored WHERE state = 'accepted'"))
 	})
 }
 
@@ -276,9 +277,9 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 
 		for outcome := range results {
 			f.accept("accepted "+outcome, "", 0)
-			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, <-erased)
+			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, withoutList(<-erased))
 			require.NoError(t, broker.Publish("orders", message.NewMessage("broker "+outcome, []byte(f.secret))))
-			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, <-erased)
+			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, withoutList(<-erased))
 		}
 
 		stop()
@@ -316,7 +317,7 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 			f.cancel(uow.Detach(ctx), "running", false, inbox.StateRunning)
 			result, err := f.store.Erase(t.Context(), inbox.Erasure{Tenant: f.tenant})
 			require.ErrorIs(t, err, inbox.ErrInFlight)
-			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, result)
+			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, withoutList(result))
 			return nil
 		})
 		require.NoError(t, err)

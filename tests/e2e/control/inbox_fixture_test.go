@@ -179,14 +179,35 @@ func (f inboxFixture) reschedule(ctx context.Context, id string, due time.Time, 
 	require.Equal(f.t, inbox.ChangeResult{InTime: inTime, State: state}, result, id)
 }
 
-// erase runs a dry run and then the erasure. Both must return want.
-func (f inboxFixture) erase(e inbox.Erasure, want inbox.EraseResult) {
+// erase runs a dry run and then the erasure. Both must return the counts of want, and list the same unfinished
+// messages, which erase returns. Only messages of unknown tenant may make the erasure incomplete.
+func (f inboxFixture) erase(e inbox.Erasure, want inbox.EraseResult) []inbox.UnfinishedMessage {
 	f.t.Helper()
-	for _, e.DryRun = range []bool{true, false} {
-		result, err := f.store.Erase(f.t.Context(), e)
+
+	e.DryRun = true
+	predicted, err := f.store.Erase(f.t.Context(), e)
+	require.NoError(f.t, err)
+
+	e.DryRun = false
+	result, err := f.store.Erase(f.t.Context(), e)
+	if want.Unattributed > 0 {
+		require.ErrorIs(f.t, err, inbox.ErrErasureIncomplete)
+	} else {
 		require.NoError(f.t, err)
-		require.Equal(f.t, want, result, "%+v", e)
 	}
+
+	require.Equal(f.t, want, withoutList(result), "%+v", e)
+	require.Equal(f.t, result, predicted, "the dry run of %+v", e)
+	if f.db != nil {
+		require.Len(f.t, result.Unfinished, min(want.Canceled+want.Spared, 100))
+	}
+	return result.Unfinished
+}
+
+// withoutList returns only the counts of result.
+func withoutList(result inbox.EraseResult) inbox.EraseResult {
+	result.Unfinished = nil
+	return result
 }
 
 func (f inboxFixture) exec(query string) {

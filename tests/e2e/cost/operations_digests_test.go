@@ -3,6 +3,8 @@ package cost_test
 import (
 	"context"
 	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 var digestOperations = []operation{
@@ -16,5 +18,17 @@ var digestOperations = []operation{
 		f.statement(ctx, "digests.sql scan_retries", retryQueue(subject.consumer), "", page)
 		f.statement(ctx, "inbox_erase.sql inbox_consumers")
 		f.statement(ctx, "inbox_erase.sql erase_digests", fmt.Sprintf(`[{"consumer": %q, "id": %q}]`, subject.consumer, f.id()))
+	}},
+	{"inbox: erase a page", func(ctx context.Context, f *fixture) {
+		// An ID that several consumers have makes a page, without the scans of an erasure by tenant.
+		retrying := f.key()
+		f.postponeUnconfirmed(ctx, retrying, "")
+
+		accepted := f.accepted()
+		accepted.Consumer = idle.consumer
+		accepted.Message.UUID = retrying.MessageID
+		must(f.in.AcceptOwn(ctx, accepted))
+
+		equal(2, must(f.in.Erase(ctx, inbox.Erasure{MessageID: retrying.MessageID})).Canceled)
 	}},
 }

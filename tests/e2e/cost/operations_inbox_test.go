@@ -288,7 +288,12 @@ var inboxOperations = []operation{
 		key := f.key()
 		key.Tenant = f.id()
 		f.postponeUnconfirmed(ctx, key, "")
-		equal(1, must(f.in.Erase(ctx, inbox.Erasure{Tenant: key.Tenant})).Canceled)
+
+		// The tenants of the fixture's other retries are unknown.
+		result, err := f.in.Erase(ctx, inbox.Erasure{Tenant: key.Tenant})
+		equal(result.Unattributed > 0, errors.Is(err, inbox.ErrErasureIncomplete))
+		equal(result.Unattributed > 0, err != nil)
+		equal(1, result.Canceled)
 	}},
 	{"inbox: erase a processed message", func(ctx context.Context, f *fixture) {
 		key := f.key()

@@ -237,6 +237,11 @@ func (r *run) operate(s step) {
 		erased, err = r.inbox.Erase(r.ctx, inbox.Erasure{MessageID: e.id})
 	case eraseAll:
 		erased, err = r.inbox.Erase(r.ctx, inbox.Erasure{Tenant: e.tenant})
+
+		// A pause stores messages whose tenant is not known yet, which the erasure reports.
+		if errors.Is(err, inbox.ErrErasureIncomplete) && !errors.Is(err, inbox.ErrInFlight) {
+			err = nil
+		}
 	case replay:
 		changed, err = r.inbox.ReplayDead(r.ctx, r.deadRows(e)...)
 	case discard:

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -130,6 +131,12 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 
 	predicted, dryErr := m.sys.inbox.Erase(m.ctx, dry)
 	result, err := m.sys.inbox.Erase(m.ctx, e)
+	if result.Unattributed > 0 {
+		if !errors.Is(err, inbox.ErrErasureIncomplete) || errors.Is(err, inbox.ErrInFlight) {
+			return errors.Join(fmt.Errorf("erased: the result %+v is not reported as incomplete", result), err)
+		}
+		err = nil
+	}
 	if err := errors.Join(dryErr, err); err != nil {
 		return err
 	}
@@ -144,7 +151,7 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 		}
 	}
 
-	if result != predicted || result.Canceled < owed || result.Messages < result.Canceled {
+	if !reflect.DeepEqual(result, predicted) || result.Canceled < owed || result.Messages < result.Canceled {
 		return fmt.Errorf("erased: the result is %+v after a dry run with %+v, for %d unfinished messages", result, predicted, owed)
 	}
 

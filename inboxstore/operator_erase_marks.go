@@ -1,0 +1,114 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// inboxRowMarks collects what an erasure does to inbox rows, once their messages are finished. The lists can repeat a
+// row, or name one that does not exist.
+type inboxRowMarks struct {
+	// stripped lists the processed messages that get a stripped row, because only a stored row can record the erasure.
+	// A message that has a row in its consumer's main queue is skipped, because that queue holds only one row per ID.
+	stripped []messageRef
+	// digests lists the inbox rows that lose their digests.
+	digests []messageRef
+}
+
+// addMessage adds the marks of one message. The rows of the plan must be locked, so that they have their origins.
+func (m *inboxRowMarks) addMessage(e inbox.Erasure, c *messageRows, plan erasePlan) {
+	if plan.needsStrippedRow {
+		m.stripped = append(m.stripped, c.ref())
+	}
+
+	for _, key := range plan.digests {
+		m.digests = append(m.digests, refOf(key))
+
+		switch {
+		case key.Consumer == c.consumer:
+			m.addTenantlessCopies(e, c)
+		case !rowformat.IsDeadHookConsumer(key.Consumer):
+			// An inbox row under the consumer's former name deduplicates the message too, so it must record the
+			// erasure as well.
+			m.stripped = append(m.stripped, refOf(key))
+		}
+	}
+
+	for _, row := range plan.rows {
+		m.addIntake(row)
+	}
+}
+
+// addIntake adds the inbox rows that the message in row has in its intake. An intake can have another consumer, ID and
+// tenant, so the erasure may not select it.
+func (m *inboxRowMarks) addIntake(row *fact) {
+	in := row.origin.Intake
+	if !in.HasRow() {
+		return
+	}
+
+	m.digests = append(m.digests, refOf(in.HookKey()))
+
+	// While the message is dead, the ID in the intake is free for another message.
+	ownsIntakeRow := in.Retained || (row.state != storedDead && !row.isOriginal)
+	if ownsIntakeRow {
+		m.stripped = append(m.stripped, refOf(in.Key()))
+		m.digests = append(m.digests, refOf(in.Key()))
+	}
+}
+
+// addTenantlessCopies adds the digests of other consumers' inbox rows that have no tenant, but the ID and digest of the
+// inbox row in c. An intake has such a row, and nothing else leads to it once the message's stored row is purged.
+func (m *inboxRowMarks) addTenantlessCopies(e inbox.Erasure, c *messageRows) {
+	if e.Consumer != "" || c.inboxRow == nil || c.inboxRow.digest == 0 {
+		return
+	}
+
+	for _, f := range c.allConsumers {
+		isCopy := f.state == inboxProcessed && f.Tenant == "" && f.digest == c.inboxRow.digest
+		if !isCopy || rowformat.IsDeadHookConsumer(f.Consumer) {
+			continue
+		}
+
+		// A stored row can hold a different message, which only the digest keeps from being skipped as a duplicate.
+		isStored := func(other fact) bool { return other.table == tableStored && other.Consumer == f.Consumer }
+		if !slices.ContainsFunc(c.allConsumers, isStored) {
+			m.digests = append(m.digests, messageRef{consumer: f.Consumer, id: c.id})
+		}
+	}
+}
+
+// applyMarks writes marks in the transaction of ctx.
+func (r *eraser) applyMarks(ctx context.Context, marks inboxRowMarks) error {
+	if _, err := r.execListed(ctx, "insert_stripped", marks.stripped); err != nil {
+		return err
+	}
+
+	_, err := r.execListed(ctx, "erase_digests", marks.digests)
+	return err
+}
+
+// execListed runs a statement whose first argument is a list of messages, unless the list is empty.
+func (r *eraser) execListed(ctx context.Context, name string, messages []messageRef, args ...any) (int64, error) {
+	if len(messages) == 0 {
+		return 0, nil
+	}
+	return r.operator.db.Exec(ctx, name, append([]any{refList(messages)}, args...)...)
+}
+
+// refList returns the distinct messages as a JSON array of {consumer, id}. It sorts them, so that concurrent erasures
+// lock their rows in the same order.
+func refList(messages []messageRef) string {
+	var keys []inbox.Key
+	for _, m := range slices.Compact(slices.SortedFunc(slices.Values(messages), compareMessages)) {
+		keys = append(keys, inbox.Key{Consumer: m.consumer, MessageID: m.id})
+	}
+	return messageList(keys)
+}
+
+func refOf(key inbox.Key) messageRef { return messageRef{consumer: key.Consumer, id: key.MessageID} }
+
+func (c *messageRows) ref() messageRef { return messageRef{consumer: c.consumer, id: c.id} }
