@@ -17,10 +17,10 @@ func TestF5_InterruptedErasureStillFindsCopies(t *testing.T) {
 	e.exec(t, `CREATE TRIGGER arrives AFTER UPDATE ON outbox_messages BEGIN
 		UPDATE inbox_stored SET message_id = 'billing-2' WHERE message_id = 'in the broker'; END`)
 	e.exec(t, `CREATE TRIGGER broken BEFORE UPDATE ON inbox_stored WHEN old.message_id = 'billing-0' BEGIN SELECT RAISE(ABORT, 'out of order'); END`)
-	e.expect(t, "erase --tenant acme -y", exitFailed, "inbox: erased 1 message", "outbox: not changed", "incomplete")
+	e.expect(t, "erase --tenant acme -y", exitFailed, "inbox: erased 0 messages", "outbox: not changed", "incomplete")
 	e.exec(t, `DROP TRIGGER broken`)
 
-	e.expect(t, "erase --tenant acme -y", exitFailed, "inbox: erased 2 messages", "outbox: erased 4 messages", "is incomplete",
+	e.expect(t, "erase --tenant acme -y", exitFailed, "inbox: erased 3 messages", "outbox: erased 4 messages", "is incomplete",
 		`not erased: message "billing-3" of consumer "billing"`, "not reached: messages without a tenant")
 	require.Equal(t, []any{map[string]any{"consumer": "billing", "message_id": "billing-3"}}, e.json(t, "erase", "--tenant", "acme", "--dry-run")["unverified"])
 
