@@ -15,7 +15,7 @@ package dialect
 //     (outboxstore/envelope_wire.go).
 //  3. replay_ledger copies the value from inbox_stored, so that table needs the column too, unless
 //     the value is in the message's metadata. The other inserting statements need no value.
-//     name_consumer has no message. MySQL's behind, postpone and requeue_record delete their row
+//     name_consumer has no message. MySQL's behind, postpone and requeue_records delete their row
 //     from inbox_messages before the transaction ends.
 //  4. Add the column to the reading statements that should return it, and to the in-memory store in
 //     inboxstore/memory*.go.
