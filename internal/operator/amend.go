@@ -11,16 +11,16 @@ import (
 // An operator identifies a message by its number, but the stores cancel and reschedule by consumer or topic and
 // message ID. This file translates between the two.
 
-// Reschedule changes the due time of message seq, if that is in time. It returns the message as it was before a change,
-// or otherwise in its current state.
-func (b *Box) Reschedule(ctx context.Context, seq int64, due time.Time) (r Row, changed bool, err error) {
-	r, changed, err = b.changeByID(ctx, seq, func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
+// Reschedule changes the due time of message seq, if that is in time. It then returns the message as it was before,
+// which may already have had that due time. Otherwise it returns the message in its current state.
+func (b *Box) Reschedule(ctx context.Context, seq int64, due time.Time) (r Row, inTime bool, err error) {
+	r, inTime, err = b.changeByID(ctx, seq, func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
 		return b.store.Reschedule(ctx, name, id, due)
 	})
 	if err != nil {
 		return r, false, err
 	}
-	if changed {
+	if inTime {
 		return r, true, nil
 	}
 

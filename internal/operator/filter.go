@@ -30,8 +30,8 @@ type Filter struct {
 	storedOnly       bool // set for a search, which needs the contents of the messages
 }
 
-// InboxFilter returns f for the inbox store's lists, without the state, the time range and the cursor.
-func (f Filter) InboxFilter() inboxstore.DeadFilter {
+// forInboxStore returns f for the inbox store's lists, without the state, the time range and the cursor.
+func (f Filter) forInboxStore() inboxstore.DeadFilter {
 	return inboxstore.DeadFilter{
 		Consumer: f.Consumer,
 		Topic:    f.Topic,
@@ -42,8 +42,8 @@ func (f Filter) InboxFilter() inboxstore.DeadFilter {
 	}
 }
 
-// OutboxFilter returns f for the outbox store's list, without the state, the time range and the cursor.
-func (f Filter) OutboxFilter() outboxstore.Filter {
+// forOutboxStore returns f for the outbox store's list, without the state, the time range and the cursor.
+func (f Filter) forOutboxStore() outboxstore.Filter {
 	return outboxstore.Filter{
 		Topic:       f.Topic,
 		Tenant:      f.Tenant,
@@ -54,9 +54,9 @@ func (f Filter) OutboxFilter() outboxstore.Filter {
 	}
 }
 
-// Excludes reports whether the consumer, topic, tenant or error of f rules out r. It is for the queries that do not
+// excludes reports whether the consumer, topic, tenant or error of f rules out r. It is for the queries that do not
 // apply those filters.
-func (f Filter) Excludes(r Row) bool {
+func (f Filter) excludes(r Row) bool {
 	otherConsumer := f.Consumer != "" && r.Consumer() != f.Consumer
 	otherTopic := f.Topic != "" && r.TopicName() != f.Topic
 

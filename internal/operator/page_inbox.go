@@ -18,7 +18,7 @@ import (
 
 // inboxFilter returns the store's filter for the limit rows after a number.
 func (p Page) inboxFilter(after int64, limit int) inboxstore.DeadFilter {
-	f := p.Filter.InboxFilter()
+	f := p.Filter.forInboxStore()
 	f.After = after
 	f.Limit = limit
 	return f

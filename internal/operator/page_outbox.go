@@ -59,7 +59,7 @@ func HasOutboxPage(state string) bool {
 func (b *Box) OutboxPage(ctx context.Context, p Page) ([]OutboxRow, error) {
 	seqOf := func(row OutboxRow) int64 { return row.Seq }
 	return fillPage(ctx, p, seqOf, func(after int64, limit int) ([]OutboxRow, error) {
-		f := p.Filter.OutboxFilter()
+		f := p.Filter.forOutboxStore()
 		f.After = after
 		f.Limit = limit
 		return outboxPageStates[p.Filter.State].read(ctx, b, f)

@@ -150,7 +150,7 @@ func (l storedList) candidateNumbers(ctx context.Context, statements *sqlrun.Run
 func (l storedList) keepCandidates(ctx context.Context, b *Box, f Filter, page []inbox.Finding) ([]inbox.Finding, error) {
 	page = slices.DeleteFunc(page, func(m inbox.Finding) bool {
 		columns := msgrow.Row{Queue: m.Consumer, Topic: m.Topic, Tenant: m.Tenant, LastError: m.LastError}
-		return f.Excludes(Row{Row: columns})
+		return f.excludes(Row{Row: columns})
 	})
 
 	// The row alone does not show whether a pending message is blocked or paused.

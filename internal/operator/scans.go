@@ -232,5 +232,5 @@ func scanAnyState(ctx context.Context, b *Box, f Filter, limit int) (found []Row
 		end = found[limit-1].Cursor()
 	}
 
-	return slices.DeleteFunc(found, f.Excludes), end, nil
+	return slices.DeleteFunc(found, f.excludes), end, nil
 }

@@ -93,7 +93,7 @@ func (n *numberScan) scanDead(ctx context.Context, b *Box, f Filter, rows int) (
 	// The cursor follows the whole page, so it is computed before rows are removed.
 	end = pageEnd(found, rows)
 	if filtersAfterward {
-		found = slices.DeleteFunc(found, func(r Row) bool { return f.Excludes(r) || r.At.After(n.latestDeath) })
+		found = slices.DeleteFunc(found, func(r Row) bool { return f.excludes(r) || r.At.After(n.latestDeath) })
 	}
 
 	return f.Range.within(found), end, nil
@@ -104,7 +104,7 @@ func (n *numberScan) scanDead(ctx context.Context, b *Box, f Filter, rows int) (
 func (n *numberScan) scanWaiting(ctx context.Context, b *Box, f Filter, rows int) (found []Row, end Cursor, err error) {
 	isFirstPage := n.readAt.IsZero()
 
-	storeFilter := f.InboxFilter()
+	storeFilter := f.forInboxStore()
 	storeFilter.After = f.After.Seq
 	storeFilter.Limit = rows
 	page, err := b.inbox.ListWaiting(ctx, storeFilter)
@@ -206,7 +206,7 @@ func (n *numberScan) keepInState(ctx context.Context, f Filter, rows []Row) ([]R
 
 // deadInInbox reads one page of the inbox's dead messages that match f.
 func (n *numberScan) deadInInbox(ctx context.Context, f Filter, rows int) ([]Row, error) {
-	storeFilter := f.InboxFilter()
+	storeFilter := f.forInboxStore()
 	storeFilter.After = f.After.Seq
 	storeFilter.Limit = rows
 	page, err := n.order.Box.inbox.ListDead(ctx, storeFilter)
@@ -231,7 +231,7 @@ func (n *numberScan) deadInInbox(ctx context.Context, f Filter, rows int) ([]Row
 
 // inOutbox reads one page of the outbox's dead or pending messages that match f.
 func (n *numberScan) inOutbox(ctx context.Context, state outboxstore.State, f Filter, rows int) ([]Row, error) {
-	storeFilter := f.OutboxFilter()
+	storeFilter := f.forOutboxStore()
 	storeFilter.State = state
 	storeFilter.After = f.After.Seq
 	storeFilter.Limit = rows
