@@ -19,6 +19,11 @@ const findTitle = "Find a message"
 // serveFind serves the Find page. The parameter "id" holds the text of the search box.
 func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
+	if err := rejectRepeated(v, "id", "key", "tenant", "consumer"); err != nil {
+		c.writeError(w, r, a, http.StatusBadRequest, "Invalid search", err.Error())
+		return
+	}
+
 	asked := inbox.Lookup{
 		MessageID:      v.Get("id"),
 		IdempotencyKey: v.Get("key"),
