@@ -77,6 +77,8 @@ func TestF5_ErasureReportsMessagesWithAnUnknownTenant(t *testing.T) {
 	e.expect(t, "erase --tenant acme --dry-run", exitOK, skipped, "would be incomplete", "Repeat the erasure")
 	e.expect(t, "erase --tenant acme -y", exitFailed, skipped, "is incomplete", "Repeat the erasure", "outbox: erased", "count=1")
 
+	e.expect(t, "erase --id a --tenant acme --dry-run", exitOK, `The erasure of message "a" of tenant "acme" would be incomplete.`)
+
 	repeated := decode(t, e.expect(t, "erase --tenant acme -y --json", exitFailed, "is incomplete").stdout)
 	require.Equal(t, false, repeated["complete"])
 	require.Equal(t, map[string]any{"messages": 0.0, "canceled": 0.0, "errors": 0.0, "unattributed": 2.0}, repeated["inbox"])

@@ -62,9 +62,13 @@ func (r ErasureReport) HasData() bool {
 	return total.Messages+total.Errors > 0
 }
 
-// MatchedNothing reports whether the erasure has run without finding a trace of its selection. Messages whose tenant is
-// unknown are no such trace, because a mistyped tenant has them too.
+// MatchedNothing reports whether the erasure has run without finding a trace of its selection.
 func (r ErasureReport) MatchedNothing() bool {
+	// Messages whose tenant is unknown are a trace only if they have the selected ID. A mistyped tenant has them too.
+	if r.Erasure.MessageID != "" && r.Unattributed() > 0 {
+		return false
+	}
+
 	foundMessages := r.HasData() || len(r.Unfinished) > 0 || len(r.Unverified) > 0 || r.WithoutData != nil
 	return r.Err() == nil && !foundMessages
 }
