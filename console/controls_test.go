@@ -168,9 +168,13 @@ func TestF3_ConsoleReschedules(t *testing.T) {
 	}
 
 	require.Equal(t, before, b.finding(t, "tomorrow").At)
-	for _, input := range []string{"2099-01-31 14:30 UTC", " 2099-01-31T14:30:00z ", "2099-01-31 16:30 +02:00", "2099-01-31 09:30-0500"} {
-		require.Contains(t, b.post(t, path, http.StatusOK, "due", input), "rescheduled to 2099-01-31 14:30:00.000 UTC.", input)
+	require.Contains(t, b.post(t, path, http.StatusOK, "due", "2099-01-31 14:30 UTC"), "was rescheduled to 2099-01-31 14:30:00.000 UTC.")
+
+	// Other forms of the same time change nothing.
+	for _, input := range []string{" 2099-01-31T14:30:00z ", "2099-01-31 16:30 +02:00", "2099-01-31 09:30-0500"} {
+		require.Contains(t, b.post(t, path, http.StatusOK, "due", input), "already scheduled for 2099-01-31 14:30:00.000 UTC.", input)
 	}
+	require.Equal(t, 1, b.log.Count("info", "action=reschedule", "message_uuids=tomorrow", "changed=1"), b.log)
 
 	require.Equal(t, time.Date(2099, 1, 31, 14, 30, 0, 0, time.UTC), b.finding(t, "tomorrow").At.UTC())
 	b.post(t, path, http.StatusOK, "due", "now")

@@ -29,7 +29,9 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 
 		extendWriteDeadline(w)
 
-		message, changed, err := b.Reschedule(r.Context(), seq, due)
+		// The stores also accept the due time that the message already has.
+		message, inTime, err := b.Reschedule(r.Context(), seq, due)
+		changed := inTime && !message.Due().Equal(due)
 
 		fields := watermill.LogFields{
 			"numbers":       fmt.Sprint([]int64{seq}),
@@ -44,9 +46,13 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 		}
 
 		result := outcomeView{Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
-		result.Result = tooLateSentence(b, message, "rescheduled")
-		if changed {
+		switch {
+		case changed:
 			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, formatUTC(due))
+		case inTime:
+			result.Result = fmt.Sprintf("Message %d is already scheduled for %s. Nothing was changed.", seq, formatUTC(due))
+		default:
+			result.Result = tooLateSentence(b, message, "rescheduled")
 		}
 
 		if !message.Exists() { // the message was not found, so it has no page
