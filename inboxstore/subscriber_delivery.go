@@ -206,7 +206,7 @@ func (d *deliverer) finishDelivery(
 	case acked:
 		d.noteIfHandlerFences(claim, state)
 		return d.handleAck(claim, state, row)
-	case state.Pause.CausedNack.Load():
+	case state.NackedForPause.Load():
 		return errPaused
 	case d.subscriptionCtx.Err() != nil:
 		handlerCanceled := handlerStarted && (ctx.Err() != nil || d.isRouterInterrupted())
@@ -430,7 +430,7 @@ func ackedReason(ackedBeforeInbox bool, cause error) string {
 
 // doubtAboutAck returns the reason not to run the dead hook of a message that was acked without being processed, or "".
 func doubtAboutAck(state *delivery.Delivery) delivery.Doubt {
-	if doubt := state.Doubt(); doubt != "" {
+	if doubt := state.Verdict().Doubt; doubt != "" {
 		return doubt
 	}
 

@@ -65,7 +65,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 					time.Sleep(lease)
 				}
 				if test.fail {
-					state.SetOutcome(delivery.Failed, errNacked)
+					state.Conclude(delivery.Failed, errNacked)
 				}
 
 				if test.cancel {

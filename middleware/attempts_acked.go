@@ -41,15 +41,14 @@ func (e *executor) buryIfAckedEarly(err error) {
 		return
 	}
 
-	d := e.record.Delivery
-	result := d.Result()
+	outcome, _ := e.record.Delivery.Outcome()
 
 	switch {
 	case isPaused(err): // the pause stages hold the message, and call KeepAcked if they give up
 	case errors.Is(err, inbox.ErrPhantom): // there is no message
 	case err != nil:
 		e.buryAcked(err)
-	case e.record.Key.Claim != nil && result.Outcome == delivery.Duplicate && e.storedRowID == "":
+	case e.record.Key.Claim != nil && outcome == delivery.Duplicate && e.storedRowID == "":
 		// On the ack, the inbox subscriber marks an accepted message as processed. If that happens first, the inbox
 		// stage takes the message for a duplicate.
 		e.buryAcked(errors.New("the handler did not run"))

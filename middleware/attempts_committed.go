@@ -49,7 +49,7 @@ func (e *executor) buryIfFailedAfterCommit(cause error) (done bool, err error) {
 func (e *executor) failedAfterSuccess(cause error) (id string, failed bool) {
 	d := e.record.Delivery
 
-	if !d.Result().EverSucceeded {
+	if !d.Verdict().EverSucceeded {
 		// The replay of an earlier such failure can fail before it reaches the inbox stage. It must stay dead then,
 		// instead of being acked as a duplicate.
 		id, isReplay := identity.IDOfFailureAfterCommit(d.Stored)
@@ -62,7 +62,7 @@ func (e *executor) failedAfterSuccess(cause error) (id string, failed bool) {
 
 	// An open circuit breaker can reject the immediate retry, which counts as an interruption shortly after an outage.
 	// It would also reject the redelivery, which would then be acked as a duplicate, so that failure is stored now.
-	retryWasRejected := !d.Result().Runs.Started && e.ctx.Err() == nil
+	retryWasRejected := !d.Verdict().Calls.Started && e.ctx.Err() == nil
 
 	if mayBeRedelivered && inbox.Transient(cause) && !retryWasRejected && !e.isProcessedDespite(cause) {
 		return "", false

@@ -38,7 +38,7 @@ func (e *executor) skippingCompensated(next message.HandlerFunc) message.Handler
 
 		// The message is a duplicate, whatever the application's middlewares have made of the skip.
 		if d.SkippedAsCompensated() && d.Halted() == nil {
-			d.SetOutcome(delivery.Duplicate, nil)
+			d.Conclude(delivery.Duplicate, nil)
 			return nil, nil
 		}
 		return produced, err
@@ -97,7 +97,7 @@ func (e *executor) skipAcceptedIfCompensated() (skipped bool, err error) {
 	}
 
 	// This outcome makes the subscriber delete the message's inbox row, which would prevent a replay of the dead letter.
-	e.record.Delivery.SetOutcome(delivery.Filtered, nil)
+	e.record.Delivery.Conclude(delivery.Filtered, nil)
 	return true, nil
 }
 

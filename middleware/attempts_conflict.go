@@ -64,7 +64,7 @@ func (w storeWriter) buryConflict(key inbox.Key, cause error) error {
 		w.backoffs.beginUnacked(w.record.Key, w.policy.backoffBeyondLimit(f.attempts))
 		return fmt.Errorf("%w: store a message whose ID is reused: %w", inbox.ErrStore, err)
 	default:
-		d.SetOutcome(delivery.Failed, cause)
+		d.Conclude(delivery.Failed, cause)
 		w.reportDead(row, res)
 	}
 
@@ -72,9 +72,9 @@ func (w storeWriter) buryConflict(key inbox.Key, cause error) error {
 	// and delete the inbox row of an accepted message.
 	switch {
 	case w.record.Key.Claim != nil:
-		d.SetOutcome(delivery.Filtered, nil)
+		d.Conclude(delivery.Filtered, nil)
 	case d.Stored != nil:
-		d.SetOutcome(delivery.Duplicate, nil)
+		d.Conclude(delivery.Duplicate, nil)
 	case w.advanceCount > 0: // the rest of the count can belong to the other message
 		w.revertAdvanceCount()
 	}

@@ -28,7 +28,7 @@ func (e *executor) afterHalt(halt *delivery.Halt) error {
 // buryConflict stores the message of a delivery that was halted because a different message has its ID.
 func (e *executor) buryConflict(halt *delivery.Halt) error {
 	// A middleware can pass on several parts of a message under one ID, each with another idempotency key.
-	if e.record.Delivery.Result().EverSucceeded {
+	if e.record.Delivery.Verdict().EverSucceeded {
 		return e.buryUnlessCanceled(func(inbox.State) error { return e.buryPartlyProcessed(reusedID, halt.Err) })
 	}
 	return e.writer.buryConflict(halt.Key, halt.Err)
@@ -59,7 +59,7 @@ func (e *executor) buryChangedID(cause error, state inbox.State) error {
 	// delivery. An earlier commit matters only for a stored message, whose row the processed ID would hide.
 	d := e.record.Delivery
 	rowIsProcessed := d.Stored != nil && state == inbox.StateHandled
-	if d.Result().EverSucceeded || rowIsProcessed {
+	if d.Verdict().EverSucceeded || rowIsProcessed {
 		return e.buryPartlyProcessed(changedID, cause)
 	}
 
@@ -92,7 +92,7 @@ func (e *executor) buryInOtherRow(r identity.Record, f failure) error {
 	// The delivery's outcome is now a failure, for which the inbox subscriber would mark the delivered row as dead too.
 	// It finishes the row of a duplicate instead.
 	if d := e.record.Delivery; d.Stored != nil {
-		d.SetOutcome(delivery.Duplicate, nil)
+		d.Conclude(delivery.Duplicate, nil)
 	}
 
 	return nil

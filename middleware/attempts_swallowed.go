@@ -62,7 +62,7 @@ func (e *executor) mustKeepSwallowed(handlerErr error) bool {
 	d := e.record.Delivery
 
 	// The library's own refusal is no error that the application can have meant to ignore.
-	if d.Doubt() == delivery.DoubtRefused || isInvalidMessage(handlerErr) {
+	if d.Verdict().Doubt == delivery.DoubtRefused || isInvalidMessage(handlerErr) {
 		return true
 	}
 	if !d.Effects().LostByFailure() {

@@ -69,7 +69,7 @@ func reportFailureAndRestore(next message.HandlerFunc) message.HandlerFunc {
 			return produced, err
 		}
 
-		d.SetOutcome(delivery.Failed, err)
+		d.Conclude(delivery.Failed, err)
 		if !bytes.Equal(msg.Payload, d.Original.Payload) {
 			restoreOriginal(msg, d)
 		}

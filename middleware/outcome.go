@@ -83,7 +83,7 @@ func reportSkipped(
 	logger watermill.LoggerAdapter,
 ) {
 	ctx := msg.Context()
-	delivery.OfMessage(msg).SetOutcome(delivery.Duplicate, nil)
+	delivery.OfMessage(msg).RecordSkip(msg)
 	metrics.Skipped.Add(ctx, 1, key.Consumer)
 
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
@@ -130,13 +130,23 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 			return nil, err
 		}
 
-		// Clear the outcome of an earlier run. recordResult then records that of this run.
-		d.SetOutcome(delivery.Unknown, nil)
+		run := d.EnterUnit(msg)
 		err = errDidNotReturn // remains if next panics
-		defer func() { err = recordResult(d, err) }()
+		defer func() { err = leaveUnit(d, run, err) }()
 
 		return runUnacked(msg, next)
 	}
+}
+
+// leaveUnit records the end of run, and returns the error that the application's middlewares receive.
+func leaveUnit(d *delivery.Delivery, run *delivery.Run, err error) error {
+	if isIgnored(err) {
+		d.LeaveUnitIgnored(run)
+		return nil
+	}
+
+	d.LeaveUnit(run, err)
+	return err
 }
 
 // runUnacked calls next with a message that is not acked yet. A middleware such as Watermill's InstantAck, or an earlier
@@ -158,7 +168,7 @@ func earlierErrorIfCanceled(msg *message.Message) error {
 	if msg.Context().Err() == nil {
 		return nil
 	}
-	if previous := delivery.OfMessage(msg).Result(); previous.FailedInside {
+	if previous := delivery.OfMessage(msg).Verdict(); previous.FailedInside {
 		return previous.Cause
 	}
 	return nil

@@ -173,7 +173,7 @@ func (m *member) runCommitHooks() {
 // as a timeout: the message has waited too long for its handler to start. Other transient errors, such as an outage,
 // say nothing about the message.
 func (m *member) needsSeparateTxAfter(err error) bool {
-	if err == nil {
+	if err == nil || isIgnored(err) {
 		return false
 	}
 	if !inbox.Transient(err) {

@@ -82,10 +82,8 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			msg.SetContext(ctx)
 			original.Restore(msg)
 
-			// Clear the previous try's outcome, which would remain if a middleware skipped the handler in this try.
-			d.SetOutcome(delivery.Unknown, nil)
-
-			earlierTimeout := d.Result().AbandonedBy
+			d.BeginTry()
+			earlierTimeout := d.AbandonedBy()
 			produced, err := next(msg)
 
 			// On MySQL, a statement that timed out in an earlier try can keep running on the server, and keep the
@@ -102,7 +100,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				return produced, nil
 			}
 
-			d.SetOutcome(delivery.Failed, err)
+			d.Conclude(delivery.Failed, err)
 
 			// A pause of the consumer has stopped the run. An outer stage stores the message, or runs it again after
 			// the pause, so the changes of the middlewares must be undone. ShouldRetry rejects this error, because it

@@ -147,10 +147,10 @@ func (u *unitOfWork) separateTxHandler(next message.HandlerFunc) func(*member) (
 		defer m.msg.SetContext(m.ctx)
 		m.msg.SetContext(m.ctx)
 
-		handler := reportingResult(func(msg *message.Message) ([]*message.Message, error) {
+		// The handler may have acked the message in a shared transaction.
+		return runUnacked(m.msg, func(msg *message.Message) ([]*message.Message, error) {
 			return u.handle(msg, m, next)
 		})
-		return handler(m.msg)
 	}
 }
 

@@ -39,7 +39,7 @@ func (r *txRunner) trackAbandonedStatement(err error) error {
 
 	// This call has not reached the handler. If an earlier run has abandoned a statement, a transient error is taken
 	// for a wait for that statement's locks.
-	earlier := d.Result().AbandonedBy
+	earlier := d.AbandonedBy()
 	if earlier == nil || !inbox.Transient(err) {
 		return err
 	}

@@ -28,18 +28,19 @@ func (h *handler) checkOrderStage() message.HandlerMiddleware {
 			// from the broker can then be out of order, so it fails. Its retry comes from the inbox, which orders by
 			// the handler's keys, and therefore passes.
 			if h.sawChangedKey.Load() && delivery.StoredOf(msg) == nil {
-				return nil, h.refuseChangedKey(delivery.OfMessage(msg))
+				return nil, h.refuseChangedKey(msg)
 			}
 			return next(msg)
 		}
 	}
 }
 
-// refuseChangedKey refuses the run of d, a broker's delivery that may be out of order, and returns its error.
+// refuseChangedKey refuses the run of msg, a broker's message that may be out of order, and returns its error.
 //
 // If the message cannot move to the inbox, each of its retries would come from the broker and fail too, until the
 // message is dead. refuseChangedKey then stops the handler instead, and the message returns to the broker.
-func (h *handler) refuseChangedKey(d *delivery.Delivery) error {
+func (h *handler) refuseChangedKey(msg *message.Message) error {
+	d := delivery.OfMessage(msg)
 	err := errOrderingKeyChanged
 
 	keepsContext := d != nil && d.Ordering.KeepsContext
@@ -48,6 +49,6 @@ func (h *handler) refuseChangedKey(d *delivery.Delivery) error {
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 	}
 
-	d.RefuseRun(err)
+	d.RefuseRun(msg, err)
 	return err
 }

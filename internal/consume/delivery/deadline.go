@@ -32,3 +32,26 @@ func (d *Delivery) MissedAckDeadline() bool {
 	// Some subscribers, such as that of NATS, cancel the context at the ack deadline instead of giving it a deadline.
 	return d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded)
 }
+
+// Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt, such as a
+// shutdown. d may be nil.
+//
+// An exceeded HandleTimeout or ack deadline is not an interruption, because a handler that is always too slow must run
+// out of attempts.
+func (d *Delivery) Interrupted() bool {
+	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.FailedAfterFullAckDeadline()
+}
+
+// ExceededHandleTimeout reports whether the inbox subscriber's HandleTimeout has expired. d may be nil.
+func (d *Delivery) ExceededHandleTimeout() bool {
+	return d != nil && d.Stored != nil && d.Stored.TimedOut()
+}
+
+// FailedAfterFullAckDeadline reports whether the handler had the whole ack deadline, and failed after it. Such a failure
+// counts as an attempt. d may be nil.
+//
+// It is stricter than [Delivery.MissedAckDeadline], which reports only that the deadline has expired. A delivery can
+// miss its deadline without the handler's fault, for example if a pause has used part of the time (DeadlineShortened).
+func (d *Delivery) FailedAfterFullAckDeadline() bool {
+	return d.MissedAckDeadline() && d.Verdict().Outcome == Failed && !d.DeadlineShortened.Load()
+}

@@ -16,7 +16,7 @@ import (
 
 // A dead hook usually compensates for a message that has failed, for example with a refund. After some failures,
 // however, the handler's work may have succeeded, and a compensation would undo it. This file recognizes those
-// failures, which are called doubts. [Delivery.RecordInnerResult] records the doubt of each failed run.
+// failures, which are called doubts. [Delivery.LeaveUnit] records the doubt of each failed run.
 
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
 type Doubt string
@@ -39,18 +39,6 @@ func (d Doubt) Explain(cause error) error {
 	return fmt.Errorf("the dead hook did not run, because %s: %w", d, cause)
 }
 
-// Doubt returns the doubt about the handler's latest failed run, or "". It does not depend on the application's
-// middlewares, which can replace that run's error.
-func (d *Delivery) Doubt() Doubt {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-
-	if d.hadRefusal {
-		return DoubtRefused
-	}
-	return d.doubt
-}
-
 // RecordRefusal records that one of the library's own rules has failed a run or a call of this delivery, such as a
 // call without the handler's context. That is a mistake in the program, and says nothing about the message, so the
 // delivery then runs no dead hook. The record is separate from the error, which the application can replace or drop.
@@ -62,14 +50,7 @@ func (d *Delivery) RecordRefusal() {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.hadRefusal = true
-}
-
-// RefuseRun is like RecordRefusal, for a stage that fails a run with err before the inbox stage. It also records that
-// failure as the delivery's outcome, so that a middleware cannot make it look like a filtered message. d may be nil.
-func (d *Delivery) RefuseRun(err error) {
-	d.RecordRefusal()
-	d.SetOutcome(Failed, err)
+	d.history.hadRefusal = true
 }
 
 // An UncommittedError fails a run whose handler returned nil, but left its transaction aborted or unusable.

@@ -27,6 +27,6 @@ var ErrIgnored = errors.New("cqrs ignored a message that had failed before")
 
 // EndedIgnored reports whether the last run has ended with [ErrIgnored]. A canceled delivery does not count, because
 // its message is delivered again.
-func (r Runs) EndedIgnored() bool {
-	return errors.Is(r.LastErr, ErrIgnored) && !inbox.Transient(r.LastErr)
+func (c Calls) EndedIgnored() bool {
+	return errors.Is(c.LastErr, ErrIgnored) && !inbox.Transient(c.LastErr)
 }

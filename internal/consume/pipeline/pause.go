@@ -93,8 +93,8 @@ func (p *Pause) runUnlessPaused(
 }
 
 // storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the message must be
-// nacked. If it returns false and nil, the pause has ended and the message can run. It also resets the delivery's
-// outcome, which a run that the pause has stopped may have left as Failed.
+// nacked. If it returns false and nil, the pause has ended and the message can run. It also begins a new try,
+// because a run that the pause has stopped may have left the outcome Failed.
 func (p *Pause) storeOrHold(
 	msg *message.Message,
 	consumer string,
@@ -103,7 +103,7 @@ func (p *Pause) storeOrHold(
 ) (stored bool, err error) {
 	ctx := msg.Context()
 	d := delivery.FromContext(msg.Context())
-	d.SetOutcome(delivery.Unknown, nil)
+	d.BeginTry()
 
 	tryStore := func() bool { return ctx.Err() == nil && store(msg) }
 
@@ -137,7 +137,7 @@ func (p *Pause) storeOrHold(
 	}
 
 	// The flag tells the inbox subscriber that this nack is not a failure of the message.
-	d.Pause.CausedNack.Store(true)
+	d.NackedForPause.Store(true)
 	if plan.Requeue != nil {
 		plan.Requeue()
 	}

@@ -19,10 +19,11 @@ func TestB6_CanceledRetryIsNoOutage(t *testing.T) {
 		var outages Outages
 		msg := message.NewMessage("a", nil)
 		d := delivery.New(msg, delivery.Pipeline{})
-		err := recordRunError(t.Context(), d, fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause))
+		err := fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause)
+		d.EndCall(d.BeginCall(msg), err)
 		require.True(t, inbox.Transient(outages.reconcileError(d, msg, err)))
 
-		d.ForgetRuns()
+		d.EnterMiddlewares()
 		require.Equal(t, excused, inbox.Transient(outages.reconcileError(d, msg, gobreaker.ErrOpenState)), cause)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 // This file decides whether the result of the application's middlewares counts as an attempt. Those middlewares can
 // replace or drop an error: Watermill's Retry returns the context's error, and its CircuitBreaker returns its own. The
-// decision therefore also uses [delivery.Result.Runs], which is recorded inside them. A "run" is one call that they
+// decision therefore also uses [delivery.Verdict.Calls], which is recorded inside them. A "run" is one call that they
 // make to the next stage.
 
 var (
@@ -40,26 +40,6 @@ func isInterruption(err error) bool {
 	return errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, inbox.ErrStore)
 }
 
-// recordRunError records the error of a run, and returns it as the application's middlewares receive it. It first makes
-// the error transient if a cancellation of the delivery explains it. It marks every transient error with
-// [MarkAsLibraryError], so that the error still does not count when the middlewares return it.
-func recordRunError(ctx context.Context, d *delivery.Delivery, err error) error {
-	switch {
-	case inbox.Transient(err): // a stage has already decided that the error does not count
-	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
-		// The delivery was canceled, for example by a shutdown, so the failure does not count. A missed ack deadline
-		// does count, because a handler that is always too slow must run out of attempts.
-		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
-	case IsBareCancel(err):
-		// The delivery was not interrupted, but the outer stages would take a bare context.Canceled for a shutdown.
-		err = CountAsAttempt(err)
-	}
-
-	err = MarkAsLibraryError(err)
-	d.RecordRunError(err)
-	return err
-}
-
 // Outages holds the time of the latest interrupted run of a router's handlers, which can share a circuit breaker. The
 // zero value is ready to use.
 //
@@ -78,19 +58,19 @@ const breakerRecoveryTime = 10 * time.Minute
 // If the run does not count as an attempt, the result wraps runErr and only quotes err. A middleware may have marked
 // err as permanent, and wrapping it would keep that mark.
 func (o *Outages) reconcileError(d *delivery.Delivery, msg *message.Message, err error) error {
-	runs := d.Result().Runs
-	runErr := runs.LastErr
+	calls := d.Verdict().Calls
+	runErr := calls.LastErr
 
-	// Attempts finds an ignored message in runs, and marks it as dead. The stages in between would retry an error, or
+	// Attempts finds an ignored message in the verdict, and marks it as dead. The stages in between would retry an error, or
 	// send the message to the dead-letter topic and run its dead hook.
-	if runs.EndedIgnored() {
+	if calls.EndedIgnored() {
 		return nil
 	}
 
 	// Suppose that a timeout middleware wraps a retry middleware. The handler fails, the retry starts, and the timeout
 	// interrupts it, while the delivery itself is not canceled (d.Err is nil). That can happen in every delivery, so
 	// the earlier failure must count, or the message would never run out of attempts.
-	timedOutAfterFailure := runs.Failed && errors.Is(runErr, context.DeadlineExceeded) && d.Err() == nil
+	timedOutAfterFailure := calls.Failed && errors.Is(runErr, context.DeadlineExceeded) && d.Err() == nil
 	if timedOutAfterFailure {
 		return blameMiddlewares(d, err)
 	}
@@ -125,7 +105,7 @@ func (o *Outages) reconcileError(d *delivery.Delivery, msg *message.Message, err
 		// They have replaced another transient error, such as ErrNacked. That is no outage, so it needs no
 		// errInterruptionHidden.
 		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), runErr)
-	case !runs.Started && mayBeCircuitBreakerError(err) && o.hasRecentOutage():
+	case !calls.Started && mayBeCircuitBreakerError(err) && o.hasRecentOutage():
 		// A middleware has rejected the message before any run. The outage has probably opened a circuit breaker, so
 		// the rejection says nothing about this message.
 		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errInterruptionHidden, err.Error())

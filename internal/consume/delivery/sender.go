@@ -7,7 +7,7 @@ import (
 )
 
 // This file tells the stores which run of a handler has called them. A run lasts from [Effects.Begin] until
-// [Delivery.RecordInnerResult], so it includes the insert of the handler's returned messages. The application's
+// [Delivery.LeaveUnit], so it includes the insert of the handler's returned messages. The application's
 // middlewares, a dead hook, and a goroutine that outlives the handler have the delivery's context too, but are not part
 // of a run.
 
