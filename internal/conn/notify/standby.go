@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 const (
@@ -20,6 +22,9 @@ const (
 
 	// minReportInterval is the minimum time between two reports of the same kind from one watcher.
 	minReportInterval = time.Second
+	// reportDelay lets the handler's transaction take the connection that has just claimed. If the report took it, the
+	// handler would get an idle connection, which pgx pings first.
+	reportDelay = 5 * time.Millisecond
 	// busyReportDuration is how long no watcher is on standby after one has reported that it is busy.
 	busyReportDuration = 10 * time.Second
 
@@ -74,6 +79,8 @@ func (s *Standby) sendReportsThrough(ctx context.Context, n *Notifier, token str
 // token and a payload's size is limited. If more than maxTokens reports were waiting, reports is empty, and nothing
 // is sent.
 func (n *Notifier) sendReports(ctx context.Context, reports []string) {
+	timeutil.Sleep(ctx, reportDelay)
+
 	for chunk := range slices.Chunk(reports, maxTokens/3) {
 		n.send(ctx, chunk)
 	}

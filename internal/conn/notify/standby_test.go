@@ -97,3 +97,20 @@ func TestC14_ReportsAreRare(t *testing.T) {
 		require.Equal(t, 3, sent())
 	})
 }
+
+func TestC14_ReportLeavesTheConnectionToTheHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, all := watchInGroups(t, "")
+
+		all[0].Notified()
+		all[0].Claimed(false)
+		synctest.Wait()
+
+		s.mu.Lock()
+		sentAtOnce := len(s.sent)
+		s.mu.Unlock()
+
+		require.Zero(t, sentAtOnce)
+		require.Len(t, s.drain(), 1)
+	})
+}
