@@ -13,7 +13,7 @@ import (
 )
 
 // This file lets a Subscriber deliver the retry queue of a Memory. That queue holds messages from brokers that have
-// failed, were replayed, or wait behind an ordering key. The subscriber's forwarder claims entries, renews their
+// failed, were replayed, or wait behind an ordering key. The subscriber's engine claims entries, renews their
 // leases, and reports each result through Complete, Release or Reject. An entry's lease token is empty while it has no
 // lease. The methods that take leases return how many of those were still current.
 
@@ -29,10 +29,10 @@ func (rs *memoryRetries) openRetries(consumer, topic string) retryQueue {
 	return memoryRetrySource{retries: rs, consumer: consumer, topic: topic, wake: make(chan struct{}, 1)}
 }
 
-// Wake returns the channel on which the forwarder waits between polls.
+// Wake returns the channel on which the engine waits between polls.
 func (s memoryRetrySource) Wake() <-chan struct{} { return s.wake }
 
-// WakeUp makes the forwarder claim now. It never blocks, because one pending signal is enough.
+// WakeUp makes the engine claim now. It never blocks, because one pending signal is enough.
 func (s memoryRetrySource) WakeUp() {
 	select {
 	case s.wake <- struct{}{}:

@@ -11,7 +11,9 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // SubscriberConfig configures a [Subscriber]. The zero value uses all defaults.
@@ -136,33 +138,47 @@ func (c SubscriberConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// retryForwarderConfig returns the settings for delivering from the retry queue. PublishTimeout is unlimited, because
-// [deliverer.deliver] sets the time limit of each retry. This queue is polled less often than the queue of accepted
-// messages, because a timer wakes the subscriber for each retry that this process schedules.
-func (c SubscriberConfig) retryForwarderConfig() outboxstore.ForwarderConfig {
-	cfg := c.forwarderConfig()
-	cfg.Poll = 3 * c.Poll
-	cfg.PublishTimeout = math.MaxInt64
+// engineConfig returns the settings of the engine that delivers the named queue. gate is nil unless the consumer is
+// throttled. The caller adds the source, the destination and their telemetry.
+func (c SubscriberConfig) engineConfig(name string, gate storage.Gate) queue.Config {
+	cfg := queue.Config{
+		Owner:      queue.NewOwner(),
+		Batch:      c.Batch,
+		BatchBytes: cmp.Or(c.BatchBytes, queue.DefaultBatchBytes),
+		PerKey:     min(queue.DefaultPerKey, c.Batch),
+
+		// With two batches, the engine can claim one while it delivers the other. It claims at half a batch and writes
+		// at an eighth, because shared transactions shrink when messages run short. Frequent writes cost little:
+		// handlers usually store the results in their own transactions, so most writes need no statement.
+		Refill: queue.Refill{MaxLeased: 2 * c.Batch, MinClaimRows: (c.Batch + 1) / 2, MinWriteRows: (c.Batch + 7) / 8},
+
+		Workers:      c.Workers,
+		Poll:         c.Poll,
+		Lease:        c.Lease,
+		Timeout:      c.HandleTimeout,
+		DrainTimeout: c.CloseTimeout,
+		MaxBackoff:   queue.MaxDatabaseBackoff,
+	}
+
+	// The retry queue is polled less often, because a timer wakes it for each retry that this process schedules. Most
+	// retries have no time limit, so their leases are renewed for as long as they run.
+	if rowformat.IsRetryQueue(name) {
+		cfg.Poll = 3 * c.Poll
+		cfg.Timeout = math.MaxInt64
+	}
+
+	// A gate counts every leased row as running, so a row that waited for a worker would use up the concurrency limit.
+	// The engine therefore does not claim ahead of its workers, and writes each result without waiting for others.
+	if gate != nil {
+		cfg.Gate = gate
+		cfg.Refill = queue.Refill{MaxLeased: c.Workers, MinClaimRows: 1, MinWriteRows: 1}
+	}
+
 	return cfg
 }
 
-// forwarderConfig returns the settings for the outboxstore.Forwarder that a subscription reuses to claim
-// and deliver stored messages. MaxRejections has the highest value that the forwarder allows, so that
-// the forwarder does not mark a nacked message as dead. The middleware around the handler counts the attempts
-// and makes that decision.
-func (c SubscriberConfig) forwarderConfig() outboxstore.ForwarderConfig {
-	return outboxstore.ForwarderConfig{
-		Batch:          c.Batch,
-		BatchBytes:     c.BatchBytes,
-		Workers:        c.Workers,
-		Poll:           c.Poll,
-		Lease:          c.Lease,
-		PublishTimeout: c.HandleTimeout,
-		DrainTimeout:   c.CloseTimeout,
-		MinRetry:       c.MinRetry,
-		MaxRetry:       c.MaxRetry,
-		MaxRejections:  1_000_000,
-		Logger:         c.Logger,
-		MeterProvider:  c.MeterProvider,
-	}
+// retryPolicy returns the backoff of a nacked message. The limit is so high that the engine does not mark the message as
+// dead. The middleware around the handler counts the attempts and makes that decision.
+func (c SubscriberConfig) retryPolicy() queue.RetryPolicy {
+	return queue.RetryPolicy{MinDelay: c.MinRetry, MaxDelay: c.MaxRetry, MaxRejections: 1_000_000}
 }

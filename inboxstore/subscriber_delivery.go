@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -12,29 +11,33 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file performs one delivery of a stored message. The outbox's forwarder claims the row, and calls deliver
-// where it would publish to a broker. deliver waits for a worker, records the start, sends the message to the
-// subscription's channel, and turns the ack or nack into the error that tells the forwarder what to write. Often
-// nothing is left to write, because the handler's transaction, Postpone or Bury has already stored the outcome.
+// This file performs one delivery of a stored message. The engine of package queue claims the row, and calls Deliver.
+// That waits for a worker, records the start, sends the message to the subscription's channel, and turns the ack or nack
+// into the result that the engine writes. Often nothing is left to write, because the handler's transaction, Postpone or
+// Bury has already stored the outcome.
 
-// deliverer sends the messages of one queue (accepted messages or retries) to a subscription's
-// channel.
+// deliverer is the [queue.Destination] of one queue (accepted messages or retries). It sends the messages to a
+// subscription's channel.
 type deliverer struct {
 	consumer        string
 	queue           string // the consumer's own queue or its retry queue
 	source          *trackedQueue
 	expiries        *expiryCounts // nil for a Memory
 	timeout         time.Duration // SubscriberConfig.HandleTimeout
+	retryPolicy     queue.RetryPolicy
+	telemetry       *queue.Telemetry
 	watchdog        *watchdog
 	subscriptionCtx context.Context // canceled when the subscription ends
 	routerInterrupt <-chan struct{} // closed when the router stops waiting for handlers
@@ -42,7 +45,7 @@ type deliverer struct {
 	out             chan *message.Message
 	pauses          *pauses.Cache
 	plan            func() transport.InboxPlan // how the router's handler wants messages delivered
-	inProgress      sync.WaitGroup             // the running calls of deliver
+	inProgress      sync.WaitGroup             // the running calls of Deliver
 
 	// These fields decide whether the start of a delivery needs a statement; see subscriber_start.go.
 	handlerFences      atomic.Bool   // the handler's middlewares record the start
@@ -51,30 +54,53 @@ type deliverer struct {
 	firstAckOrNackOnce sync.Once
 }
 
-var (
-	// errNacked is used in place of the handler's error, which a subscriber does not see.
-	errNacked = errors.New("the delivery was nacked")
+// errNacked is used in place of the handler's error, which a subscriber does not see.
+var errNacked = errors.New("the delivery was nacked")
 
-	// These errors wrap context.Canceled so that the outboxstore.Forwarder that runs the
-	// subscription counts no failed attempt. It also releases its leases on later messages with the
-	// same ordering key.
-	errSubscriptionClosing = fmt.Errorf("the subscription is closing: %w", context.Canceled)
-	errFailureStored       = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
-)
+// RetryPolicy implements [queue.Destination].
+func (d *deliverer) RetryPolicy(*queue.Row) queue.RetryPolicy { return d.retryPolicy }
 
-// deliver sends one message to the subscription's channel and waits for its ack or nack. Its error tells the forwarder
-// what to write; see [deliverer.finishDelivery]. When deliver returns, the forwarder cancels ctx, and with it the
-// message's context.
-func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
+// Deliver implements [queue.Destination]. It gives the delivery its span and its context, which is canceled when Deliver
+// returns.
+func (d *deliverer) Deliver(ctx context.Context, row *queue.Row) queue.Result {
 	d.inProgress.Add(1)
 	defer d.inProgress.Done()
 
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	// The time limit of an accepted message begins now. [deliverer.send] sets that of a retry.
+	if !rowformat.IsRetryQueue(d.queue) {
+		limitTimer := time.AfterFunc(d.timeout, cancel)
+		defer limitTimer.Stop()
+	}
+
+	ctx, span := d.telemetry.StartSpan(ctx, row)
+	defer span.Finish()
+
+	result := d.send(ctx, row)
+	switch result.Action {
+	case queue.Complete:
+		span.SetSucceeded()
+	case queue.Reject:
+		span.SetFailed("rejected")
+	default:
+		span.SetFailed(telemetry.ErrorOther)
+	}
+
+	return result
+}
+
+// send sends a row's message to the subscription's channel and waits for its ack or nack; see
+// [deliverer.finishDelivery]. It releases a message that cannot start now, so that no failure is counted.
+func (d *deliverer) send(ctx context.Context, row *queue.Row) queue.Result {
 	// Decode changes msg: it removes the library's header from the stored message, and returns what that header says
 	// about the message's origin.
+	msg := queueapi.NewMessage(row)
 	origin := rowformat.Decode(d.queue, msg)
 
-	// The forwarder enforces the time limit of an accepted message. A retry has a time limit only if its broker had an
-	// ack deadline, and then gets the longer of that and HandleTimeout. Its timer starts below, once it has a worker.
+	// A retry has a time limit only if its broker had an ack deadline, and then gets the longer of that and
+	// HandleTimeout. Its timer starts below, once it has a worker.
 	timeLimit := d.timeout
 	var cancelRetry context.CancelFunc
 	if rowformat.IsRetryQueue(d.queue) && origin.AckDeadlineMillis > 0 {
@@ -98,7 +124,7 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		case d.expiries.suspectSlot <- struct{}{}:
 			defer func() { <-d.expiries.suspectSlot }()
 		default: // waiting would occupy a worker for as long as another consumer's handler hangs
-			return outboxstore.Rejected(delivery.ExpiredLeasesError(state.Stored.ExpiredLeases))
+			return queue.Rejected(delivery.ExpiredLeasesError(state.Stored.ExpiredLeases))
 		}
 	}
 
@@ -106,21 +132,25 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	case d.workerSlots <- struct{}{}:
 		defer func() { <-d.workerSlots }()
 	case <-d.subscriptionCtx.Done():
-		return errSubscriptionClosing
+		return queue.Released()
 	case <-ctx.Done():
-		return ctx.Err()
+		return queue.Released()
 	}
 
 	// The consumer may have been paused since the claim.
 	if d.pauses.Paused(ctx, d.consumer) {
-		return errPaused
+		return queue.Released()
 	}
 
-	// A replayed message may have to wait behind other messages of its topic. mergeKeysAndRequireHead checks that, and
+	// A replayed message may have to wait behind other messages of its topic. mergeKeysAndCheckHead checks that, and
 	// can rewrite the ordering keys of stored rows to do so.
 	plan := d.plan()
-	if err := mergeKeysAndRequireHead(ctx, claim, row.Envelope, plan.TopicKey); err != nil {
-		return err
+	isHead, err := mergeKeysAndCheckHead(ctx, claim, &row.Envelope, plan.TopicKey)
+	if err != nil {
+		return queue.Rejected(err)
+	}
+	if !isHead {
+		return queue.Released()
 	}
 
 	// Cancel and Reschedule can end the lease until its start is recorded. With StartsLate, the message must still
@@ -128,16 +158,15 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	// the watchdog's timer for a hung handler, and begins only once all waits are over.
 	watched := &watchedRun{watchdog: d.watchdog, claim: claim}
 	if plan.StartsLate {
-		state.Stored.RecordStart = sync.OnceValue(func() error {
-			err := d.recordStart(ctx, claim)
-			claim.lostBeforeStart.Store(errors.Is(err, errLostBeforeStart))
-			if err == nil {
-				watched.start()
-			}
-			return err
-		})
-	} else if err := d.recordStart(ctx, claim); err != nil {
-		return err
+		state.Stored.RecordStart = sync.OnceValue(func() error { return d.recordLateStart(ctx, claim, watched) })
+	} else {
+		start, err := d.recordStart(ctx, claim)
+		if err != nil {
+			return queue.Rejected(err)
+		}
+		if start != startAllowed {
+			return queue.Released()
+		}
 	}
 
 	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth
@@ -160,9 +189,9 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	select {
 	case d.out <- msg:
 	case <-d.subscriptionCtx.Done():
-		return errSubscriptionClosing
+		return queue.Released()
 	case <-ctx.Done():
-		return ctx.Err()
+		return queue.Released()
 	}
 
 	if !plan.StartsLate {
@@ -180,10 +209,11 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	return d.finishDelivery(ctx, claim, row, acked, handlerStarted)
 }
 
-// finishDelivery returns the error that tells the forwarder what to write for a delivery that has ended:
-//   - nil completes the row.
-//   - An error that wraps context.Canceled releases the lease, and counts no attempt.
-//   - A rejection delivers the message again after a backoff.
+// finishDelivery returns the result of a delivery that has ended:
+//   - An acked message is completed.
+//   - A nacked message is rejected, and delivered again after a backoff.
+//   - A message that was stopped, or whose failure is already stored, is released. That counts no failure, and keeps
+//     the later messages of its ordering key from running.
 //
 // The queue skips that write if the outcome is already stored; see [writeBack].
 //
@@ -192,28 +222,26 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 func (d *deliverer) finishDelivery(
 	ctx context.Context,
 	claim *rowClaim,
-	row outboxstore.Claimed,
+	row *queue.Row,
 	acked, handlerStarted bool,
-) error {
+) queue.Result {
 	state := claim.state
 
 	// A stored failure is checked before the ack, because handleAck would report the failed message as completed.
 	switch {
-	case claim.isFailureStored():
-		return errFailureStored
-	case claim.lostBeforeStart.Load():
-		return errLostBeforeStart
+	case claim.isFailureStored(), claim.lostBeforeStart.Load():
+		return queue.Released()
 	case acked:
 		d.noteIfHandlerFences(claim, state)
 		return d.handleAck(claim, state, row)
 	case state.NackedForPause.Load():
-		return errPaused
+		return queue.Released()
 	case d.subscriptionCtx.Err() != nil:
 		handlerCanceled := handlerStarted && (ctx.Err() != nil || d.isRouterInterrupted())
 		claim.interrupted.Store(handlerCanceled)
-		return errSubscriptionClosing
+		return queue.Released()
 	default:
-		return outboxstore.Rejected(errNacked)
+		return queue.Rejected(errNacked)
 	}
 }
 
@@ -232,17 +260,16 @@ func (d *deliverer) isRouterInterrupted() bool {
 func (d *deliverer) registerDelivery(
 	ctx context.Context,
 	msg *message.Message,
-	row outboxstore.Claimed,
+	row *queue.Row,
 	origin rowformat.Origin,
 ) (*rowClaim, *delivery.Delivery) {
-	envelope := row.Envelope
-	columns := backend.Of(row)
+	envelope := outboxstore.Envelope(row.Envelope)
 	key := inbox.Key{
 		Consumer:       d.consumer,
 		MessageID:      envelope.Message.UUID,
 		Tenant:         envelope.Tenant,
 		IdempotencyKey: envelope.IdempotencyKey,
-		Digest:         columns.Digest,
+		Digest:         row.Inbox.Digest,
 	}
 	claim := &rowClaim{
 		lease:          row.Lease,
@@ -251,7 +278,7 @@ func (d *deliverer) registerDelivery(
 		inRetryQueue:   rowformat.IsRetryQueue(d.queue),
 		hasOrderingKey: envelope.OrderingKey != "",
 		failedBefore:   row.Rejections > 0,
-		mayHaveCrashed: unexplainedClaims(row) > 0,
+		mayHaveCrashed: unexplainedClaims(row.Attempt, row.Rejections) > 0,
 		acked:          msg.Acked(),
 	}
 
@@ -267,7 +294,7 @@ func (d *deliverer) registerDelivery(
 		Claim:       claim,
 		IsRetry:     claim.inRetryQueue || row.Attempt > 1,
 		HasFailed:   claim.failedBefore,
-		MustRun:     columns.MustRun,
+		MustRun:     row.Inbox.MustRun,
 		OnlyWaited:  neverWaited,
 	}
 
@@ -286,8 +313,8 @@ func (d *deliverer) registerDelivery(
 	claim.state = state
 	d.source.track(claim)
 
-	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata. msg is the
-	// forwarder's copy of envelope.Message. Middlewares never see envelope.Message, so the snapshot can use it as is.
+	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata. msg is a
+	// copy of envelope.Message. Middlewares never see envelope.Message, so the snapshot can use it as is.
 	//
 	// An empty payload has no bytes to change, and is taken from msg: database drivers do not distinguish nil from
 	// empty, and Decode has restored that difference only in msg.
@@ -296,7 +323,7 @@ func (d *deliverer) registerDelivery(
 	}
 
 	// The snapshot needs a clone only if the metadata of msg differs from that of envelope.Message: Decode removes the
-	// library's header, and the forwarder can add entries such as the content type.
+	// library's header, and NewMessage can add entries such as the content type.
 	if !maps.Equal(msg.Metadata, envelope.Message.Metadata) {
 		state.Original.Metadata = maps.Clone(msg.Metadata)
 	}
@@ -347,17 +374,17 @@ func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked b
 }
 
 // handleAck handles the ack of a message that the inbox delivered. If a middleware acked it
-// although the handler failed, the message is marked as dead. A nil result tells the caller to
-// complete the message: mark its row as processed or, in the retry queue, delete it.
+// although the handler failed, the message is marked as dead. Otherwise it is completed: its row
+// is marked as processed or, in the retry queue, deleted.
 //
 // The exception is a message that has only waited: a broker's message that was stored before its handler ran, as
 // during a pause, and had not failed before this delivery. It is deleted instead of marked as dead, because an ack to
 // the broker would have dropped it too.
-func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row outboxstore.Claimed) error {
+func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *queue.Row) queue.Result {
 	// The outcome is already stored, for example by the handler's transaction. finishDelivery has already handled a
 	// stored failure.
 	if claim.hasNothingToWrite() {
-		return nil
+		return queue.Completed()
 	}
 
 	outcome, cause := state.Outcome()
@@ -392,7 +419,7 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row out
 	case outcome == delivery.Failed, ackedBeforeInbox:
 		err = d.buryAcked(ctx, claim, state, row, ackedReason(ackedBeforeInbox, cause))
 		if err == nil {
-			return errFailureStored
+			return queue.Released()
 		}
 
 	// An accepted message was acked without running the handler. Its inbox row is deleted, so that a later message with
@@ -408,10 +435,10 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row out
 
 	// ErrDuplicate means that Bury has found the message already processed or accepted, so this row can be completed.
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
-		return outboxstore.Rejected(err)
+		return queue.Rejected(err)
 	}
 
-	return nil
+	return queue.Completed()
 }
 
 // ackedReason returns the error text for a message that was acked without being processed. cause is the
@@ -449,7 +476,7 @@ func (d *deliverer) buryAcked(
 	ctx context.Context,
 	claim *rowClaim,
 	state *delivery.Delivery,
-	row outboxstore.Claimed,
+	row *queue.Row,
 	reason string,
 ) error {
 	details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}

@@ -103,7 +103,7 @@ func (c *rowClaim) isStoringFailure() bool {
 // ignoreObsoleteLeases returns err, an error of the queue, without the lost leases whose messages need no lease
 // anymore; see [rowClaim.lookUpObsolete]. It returns nil if no lost lease remains.
 //
-// Like the queue's writes, its queries continue during a graceful shutdown, until the forwarder's shutdown deadline.
+// Like the queue's writes, its queries continue during a graceful shutdown, until the engine's shutdown deadline.
 func (s *trackedQueue) ignoreObsoleteLeases(ctx context.Context, err error) error {
 	if !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return err

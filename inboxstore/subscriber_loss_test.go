@@ -10,6 +10,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -36,7 +38,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				require.NoError(t, err)
 
 				s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
-				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
+				claimed, err := queueapi.ForEngine(s).Claim(ctx, queue.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
 

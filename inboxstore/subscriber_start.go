@@ -8,7 +8,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // A subscriber claims more messages than it has workers, so a claimed message can wait before it starts. During that
@@ -28,16 +27,21 @@ const startRetryDelay = time.Second
 // workers would run the statement together, and that first handler would wait behind them for a connection.
 const maxInitialStarts = 4
 
-// errLostBeforeStart ends a delivery whose lease was lost before the start. It wraps context.Canceled, so that the
-// forwarder counts no failed attempt.
-var errLostBeforeStart = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
+// startOutcome is the result of an attempt to record the start of a delivery.
+type startOutcome int
 
-// recordStart records the start of a delivery in its row, unless the handler's middlewares do that. It returns
-// errLostBeforeStart if the lease has ended, and errSubscriptionClosing if ctx is canceled or the subscription ends. It
-// marks any other error as a rejection, so that the forwarder retries the row after a delay.
-func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) error {
+const (
+	startFailed      startOutcome = iota // the store has returned an error
+	startAllowed                         // the handler may run
+	startLeaseLost                       // the message was canceled, rescheduled or claimed again
+	startInterrupted                     // the delivery was canceled, or the subscription has ended
+)
+
+// recordStart records the start of a delivery in its row, unless the handler's middlewares do that. It returns an error
+// only with startFailed.
+func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) (startOutcome, error) {
 	if d.middlewaresRecordStart(claim) {
-		return nil
+		return startAllowed, nil
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -51,28 +55,53 @@ func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) error {
 		defer func() { <-d.startSlots }()
 	case <-d.firstAckOrNack:
 	case <-ctx.Done():
-		return errSubscriptionClosing
+		return startInterrupted, nil
 	}
 
 	// A delivery that has ended during the wait may have shown that the statement is unnecessary.
 	if d.middlewaresRecordStart(claim) {
-		return nil
+		return startAllowed, nil
 	}
 
 	current, err := claim.store.queue.startDelivery(ctx, claim)
 	if ctx.Err() != nil {
-		return errSubscriptionClosing
+		return startInterrupted, nil
 	}
 	if err != nil {
-		return outboxstore.Rejected(err)
+		return startFailed, err
 	}
 	if !current {
 		// The row no longer belongs to this delivery, so the subscriber must write nothing for it.
 		claim.noteNothingToWrite()
-		return errLostBeforeStart
+		return startLeaseLost, nil
 	}
 
-	return nil
+	return startAllowed, nil
+}
+
+// The router receives these errors from recordLateStart. They wrap context.Canceled, so that Watermill does not log them
+// as failures of the handler.
+var (
+	errLostBeforeStart     = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
+	errSubscriptionClosing = fmt.Errorf("the subscription is closing: %w", context.Canceled)
+)
+
+// recordLateStart implements [delivery.Stored.RecordStart], for a message that has waited for the handler's in-flight
+// limit. It returns an error if the handler must not run.
+func (d *deliverer) recordLateStart(ctx context.Context, claim *rowClaim, watched *watchedRun) error {
+	outcome, err := d.recordStart(ctx, claim)
+	switch outcome {
+	case startAllowed:
+		watched.start()
+		return nil
+	case startLeaseLost:
+		claim.lostBeforeStart.Store(true)
+		return errLostBeforeStart
+	case startInterrupted:
+		return errSubscriptionClosing
+	default:
+		return err
+	}
 }
 
 // middlewaresRecordStart reports whether the subscriber can leave the start of claim to the handler's middlewares. They

@@ -38,7 +38,9 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 
 			for range workers {
 				go func() {
-					assert.NoError(t, d.recordStart(context.Background(), &rowClaim{store: &components{queue: store}}))
+					outcome, err := d.recordStart(context.Background(), &rowClaim{store: &components{queue: store}})
+					assert.NoError(t, err)
+					assert.Equal(t, startAllowed, outcome)
 				}()
 			}
 

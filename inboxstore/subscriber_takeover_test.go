@@ -11,6 +11,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -28,9 +30,9 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 		require.NoError(t, err)
 
 		s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
-		take := func() outboxstore.Claimed {
-			request := outboxstore.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute}
-			rows, err := s.Claim(ctx, request)
+		take := func() *queue.Row {
+			request := queue.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute}
+			rows, err := queueapi.ForEngine(s).Claim(ctx, request)
 			require.NoError(t, err)
 			return rows[0]
 		}

@@ -105,7 +105,7 @@ func (ls *listeners) wakeUnblocked(consumer string) {
 	ls.wakeRetries(consumer, waker.WakeAtCursors)
 }
 
-// A waker is a queue whose forwarder can be woken.
+// A waker is a queue whose engine can be woken.
 type waker interface {
 	// WakeUp causes a claim that searches all rows.
 	WakeUp()

@@ -79,6 +79,5 @@ package outboxstore
 // The memory files repeat those rules for Memory, which gets no further operator features. The envelope files validate
 // and encode a message.
 //
-// For the forwarder, start at forwarder_run.go. A row then passes through forwarder_fetch.go,
-// forwarder_workers.go, forwarder_publish.go and forwarder_writeback.go, while forwarder_session.go
-// tracks its state. The inbox's queues use the same store and forwarder; see store_scope.go.
+// The forwarder runs the engine of package internal/queue. Start at forwarder_session.go, which gives that engine the
+// outbox as its source and the broker as its destination. The inbox's queues use the same store; see store_scope.go.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 )
 
 // Error classes that tell the [Forwarder] how to handle a publisher's error. A publisher classifies
@@ -84,7 +86,7 @@ func (f ClassifierFunc) Classify(err error) error {
 // classOf returns the class that err matches: [ErrRejected], [ErrBusy] or [ErrUnavailable]. It
 // returns nil if err is nil or unclassified.
 //
-// If err matches several classes, the first in this order wins, as in [forwarderSession.recordResult].
+// If err matches several classes, the first in this order wins, as in [forwarderSession.judge].
 func classOf(err error) error {
 	for _, class := range []error{ErrRejected, ErrBusy, ErrUnavailable} {
 		if errors.Is(err, class) {
@@ -100,7 +102,7 @@ func classOf(err error) error {
 //
 // ctx is canceled when the graceful shutdown times out. The classifier is then skipped, because the
 // forwarder itself interrupted the publish call.
-func (f *Forwarder) applyClassifier(ctx context.Context, c Claimed, err error) (result error) {
+func (f *Forwarder) applyClassifier(ctx context.Context, row *queue.Row, err error) (result error) {
 	if err == nil || f.cfg.Classifier == nil {
 		return err
 	}
@@ -114,7 +116,7 @@ func (f *Forwarder) applyClassifier(ctx context.Context, c Claimed, err error) (
 	// forwarder.
 	defer func() {
 		if p := recover(); p != nil {
-			logClassifyPanicked.Log(f.cfg.Logger, fmt.Errorf("%v\n%s", p, debug.Stack()), f.logFields(c))
+			logClassifyPanicked.Log(f.cfg.Logger, fmt.Errorf("%v\n%s", p, debug.Stack()), f.telemetry.LogFields(row))
 			result = err
 		}
 	}()

@@ -1,18 +1,18 @@
 package outboxstore
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 )
 
 // ForwarderConfig configures a [Forwarder]. Fields left at their zero value use their defaults.
@@ -83,22 +83,43 @@ type ForwarderConfig struct {
 	MeterProvider metric.MeterProvider
 }
 
+// If [ForwarderConfig.Workers] is not set, the number of workers varies between these limits.
+const (
+	minDefaultWorkers = 8
+	maxDefaultWorkers = 64
+)
+
+// setWorkerRange returns the number of optional workers: those above minDefaultWorkers, which run only while publish
+// calls succeed quickly. There are none if the application has set Workers. There are also none for a publisher that
+// writes to a database, for which setWorkerRange sets c.Workers to the minimum.
+//
+// Call it before setDefaults, which replaces an unset Workers with maxDefaultWorkers.
+func (c *ForwarderConfig) setWorkerRange(publisher message.Publisher) (optional int) {
+	if c.Workers != 0 {
+		return 0
+	}
+	if transport.UsesDatabase(publisher) { // each call takes a connection that the application may need
+		c.Workers = minDefaultWorkers
+		return 0
+	}
+	return maxDefaultWorkers - minDefaultWorkers
+}
+
 // setDefaults fills in the unset fields, except for MaxRejections. That stays 0, because the retry policies below
 // treat the default limit differently from an explicit limit of the same value.
 func (c *ForwarderConfig) setDefaults() {
 	if c.Owner == "" {
-		host, _ := os.Hostname() // the owner is only informational, so the host may be empty
-		c.Owner = fmt.Sprintf("%s-%d-%s", inbox.Clean(host, 100), os.Getpid(), strings.ToLower(rand.Text()[:8]))
+		c.Owner = queue.NewOwner()
 	}
 
 	if c.Batch == 0 {
 		c.Batch = 200
 	}
 	if c.BatchBytes == 0 {
-		c.BatchBytes = 16 << 20
+		c.BatchBytes = queue.DefaultBatchBytes
 	}
 	if c.PerKey == 0 {
-		c.PerKey = min(50, max(c.Batch, 1))
+		c.PerKey = min(queue.DefaultPerKey, max(c.Batch, 1))
 	}
 
 	// This is the upper end of the range in which the default limit adapts.
@@ -165,7 +186,7 @@ func (c ForwarderConfig) validate() error {
 	checkCount("PerKey", c.PerKey, max(c.Batch, 1))
 
 	// setDefaults leaves MaxRejections unset. The policy for a row without unclassified errors has the effective limit.
-	checkCount("MaxRejections", c.rejectedPolicy(0).maxRejections, 1_000_000)
+	checkCount("MaxRejections", c.rejectedPolicy(0).MaxRejections, 1_000_000)
 
 	checkDuration := func(field string, value, minimum time.Duration) {
 		if value < minimum {
@@ -190,26 +211,17 @@ const (
 	unclassifiedWindow = 3 * time.Hour
 )
 
-// retryPolicy is the backoff and the limit for one class of publish errors.
-type retryPolicy struct {
-	minDelay, maxDelay time.Duration
-	maxRejections      int // the row's rejection count at which an error of this class makes it dead
-
-	exemptRejections int  // earlier rejections that do not advance the backoff; maxRejections includes them
-	unclassified     bool // the store also adds the rejection to the row's count of unclassified errors
-}
-
 // rejectedPolicy returns the policy for [ErrRejected] and for publisher panics. unclassified is the number of the
 // row's earlier rejections that were due to unclassified errors. They do not count toward the default limit, but do
 // count toward an explicit MaxRejections.
-func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
-	p := retryPolicy{minDelay: c.MinRetry, maxDelay: c.MaxRetry, maxRejections: c.MaxRejections}
+func (c ForwarderConfig) rejectedPolicy(unclassified int) queue.RetryPolicy {
+	p := queue.RetryPolicy{MinDelay: c.MinRetry, MaxDelay: c.MaxRetry, MaxRejections: c.MaxRejections}
 
 	// A row's stored count includes its unclassified errors. Raise the limit by their number, or a long partial outage
 	// would use up the default limit, and the first real rejection would make the row dead.
-	if p.maxRejections == 0 {
-		p.maxRejections = defaultMaxRejections + unclassified
-		p.exemptRejections = unclassified
+	if p.MaxRejections == 0 {
+		p.MaxRejections = defaultMaxRejections + unclassified
+		p.ExemptRejections = unclassified
 	}
 	return p
 }
@@ -220,7 +232,7 @@ func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 //
 // The table stores a count but not the time of the first failure, so the default limit is the
 // number of retries that fit into [unclassifiedWindow]. That is about 360 with the default backoff.
-func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
+func (c ForwarderConfig) unclassifiedPolicy() queue.RetryPolicy {
 	// An explicit limit applies to all errors alike. rejectedPolicy then ignores its argument.
 	if c.MaxRejections != 0 {
 		return c.rejectedPolicy(0)
@@ -234,10 +246,10 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	// During a partial outage, most retries of a row wait for the longest delay, so the window divided by that delay
 	// approximates their number.
 	longestDelay := c.outageConfig().MaxPartialBackoff()
-	return retryPolicy{
-		minDelay:      c.MinRetry,
-		maxDelay:      longestDelay,
-		maxRejections: max(minLimit, int(unclassifiedWindow/longestDelay)),
-		unclassified:  true,
+	return queue.RetryPolicy{
+		MinDelay:      c.MinRetry,
+		MaxDelay:      longestDelay,
+		MaxRejections: max(minLimit, int(unclassifiedWindow/longestDelay)),
+		Unclassified:  true,
 	}
 }

@@ -2,25 +2,26 @@ package outboxstore
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
-// This file reports publish results to the policy in package outage, and applies its decisions to the leased rows. The
+// This file reports publish results to the policy in package outage, and passes its decisions to the engine. The
 // aim is that an outage neither makes healthy messages dead nor delays the topics that still work. Three parts decide:
 //
 //   - s.outageDetector stops all publishing while the broker is unavailable. It trips each time that it begins
 //     such a stop.
 //   - s.f.breakers delay a topic whose destination is busy. An open breaker lets no row through.
 //   - s.failureThrottle delays rows that are likely to fail again while other rows succeed.
-//
-// A lane is a list of rows that must be published in order, so a failure or delay of its first row also releases the
-// others. A release or rejection is only buffered here; [forwarderSession.flush] writes it.
 
 // outageConfig returns the settings that package outage needs. They are copied, because that package cannot import this
 // one.
@@ -30,117 +31,174 @@ func (c ForwarderConfig) outageConfig() outage.Config {
 		MaxRetry:       c.MaxRetry,
 		MaxBackoff:     c.MaxPause,
 		Poll:           c.Poll,
-		WriteAllowance: writeAllowance,
+		WriteAllowance: queue.WriteAllowance,
 	}
 }
 
 // outageRow returns the facts about the row on which package outage bases its decisions.
-func (row *leasedRow) outageRow() outage.Row {
-	c := &row.claimed
-	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
+func outageRow(row *queue.Row) outage.Row {
+	return outage.Row{Seq: row.Lease.Seq, Topic: row.Envelope.Topic, Attempt: row.Attempt, Rejections: row.Rejections}
 }
 
-// releaseIfDeferred releases a lane without publishing it, if the breaker of its first row's topic is open or the
-// throttle delays that row. The breaker or the throttle chooses the row's delay. It reports whether it released the
-// lane.
-func (s *forwarderSession) releaseIfDeferred(lane []*leasedRow) bool {
-	topic := lane[0].claimed.Envelope.Topic
+// LimitClaim implements [queue.Supervisor]. During an outage, it starts the backoff, and allows a few probes once that
+// has passed.
+func (s *forwarderSession) LimitClaim() (probes int, wait time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if wait := s.outageDetector.AdvanceBackoff(time.Now()); wait > 0 {
+		return 0, wait
+	}
+
+	// Trips counts how often the detector has stopped publishing since the broker last responded.
+	if inOutage := s.outageDetector.Trips() > 0; inOutage {
+		return outage.Probes, 0
+	}
+	return 0, 0
+}
+
+// IsDown implements [queue.Supervisor].
+func (s *forwarderSession) IsDown() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outageDetector.IsDown()
+}
+
+// Penalty implements [queue.Supervisor]. A message can itself cause [ErrUnavailable], and each such error stops all
+// publishing. The penalty is positive for a row that has failed in that way at least twice.
+func (s *forwarderSession) Penalty(row *queue.Row) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outageDetector.Penalty(row.Lease.Seq)
+}
+
+// Admit implements [queue.Supervisor]. It refuses a row if its topic is paused, if the topic's breaker is open, or if
+// the throttle delays the row.
+func (s *forwarderSession) Admit(row *queue.Row) (delay time.Duration, admitted bool) {
+	if s.withdrawIfPaused(row) {
+		return 0, false
+	}
+
+	topic := row.Envelope.Topic
 	breakerMayDefer := s.f.breakers.MayDefer(topic) // the breakers are shared between sessions, and do not need s.mu
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// MayDefer and MayDelay are quick checks that rule out a healthy topic, and save reading the clock for each
-	// message. A row that is no longer queued already has an outcome, and must not be released again.
-	healthy := !breakerMayDefer && !s.failureThrottle.MayDelay(topic)
-	if healthy || !lane[0].isQueued() {
-		return false
+	// MayDefer and MayDelay are quick checks that rule out a healthy topic, and save reading the clock for each message.
+	if !breakerMayDefer && !s.failureThrottle.MayDelay(topic) {
+		return 0, true
 	}
 
-	first := lane[0].outageRow()
 	now := time.Now()
-	deferred := s.f.breakers.IsOpen(first.Topic, now)
-	var delay time.Duration
-	if deferred {
+	if s.f.breakers.IsOpen(topic, now) {
 		const failed = false // the row was not tried
-		delay = s.f.breakers.Defer(first, failed, now)
-	} else {
-		delay, deferred = s.failureThrottle.ScheduleIfThrottled(first, s.workerLimit(), now)
+		return s.f.breakers.Defer(outageRow(row), failed, now), false
 	}
 
-	if deferred {
-		s.bufferRelease(lane, delay)
-		s.outcomesAdded.signal()
-	}
-
-	return deferred
+	delay, throttled := s.failureThrottle.ScheduleIfThrottled(outageRow(row), s.engine.WorkerLimit(), now)
+	return delay, !throttled
 }
 
-// handleBusy handles an [ErrBusy] failure of the first of the given rows. It opens the breaker of that
-// row's topic and releases all the rows. Only the first row gets a retry delay.
+// judge returns what must become of a row whose publish call has returned err, and updates the outage state. ctx is
+// canceled if the graceful shutdown has timed out.
+func (s *forwarderSession) judge(ctx context.Context, row *queue.Row, err error) queue.Result {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+
+	switch {
+	case err == nil:
+		s.recordPublished(row, now)
+		return queue.Completed()
+
+	case errors.Is(err, ErrRejected):
+		s.recordBrokerResponse()
+		return queue.Rejected(err)
+
+	// This error is a narrower form of ErrBusy, so it must be tested first.
+	case errors.Is(err, delivery.ErrPartitionUnavailable):
+		s.recordBrokerResponse()
+		return s.handlePartitionBusy(row, err, now)
+
+	case errors.Is(err, ErrBusy):
+		s.recordBrokerResponse()
+		return s.handleBusy(row, err, now)
+
+	case errors.Is(err, ErrUnavailable):
+		return s.handleUnavailable(row, err, now)
+
+	case ctx.Err() != nil:
+		// The shutdown has interrupted the call, which the publisher may report with any error.
+		return queue.Released()
+
+	default:
+		return s.handleUnclassified(row, err, now)
+	}
+}
+
+// recordPublished records that a row was published, which ends any outage.
 //
 // The caller must hold s.mu, as for every method below that does not lock s.mu itself.
-func (s *forwarderSession) handleBusy(lane []*leasedRow, err error, now time.Time) {
-	c := lane[0].claimed
-	s.f.increment(s.f.metrics.Unavailable, c)
+func (s *forwarderSession) recordPublished(row *queue.Row, now time.Time) {
+	// The outage detector, the topic's circuit breaker and the throttle remember earlier failures of this row and its
+	// topic. The success makes those obsolete.
+	published := outageRow(row)
+	s.outageDetector.Forget(published.Seq)
+	s.f.breakers.RecordPublished(published)
+	s.failureThrottle.RecordPublished(published, now)
 
-	s.f.breakers.Open(c.Envelope.Topic, now)
-	s.f.logRepeating(logTopicBusy, truncateError(err), s.f.logFields(c))
+	// The broker is available, so earlier unexplained failures were due to their messages.
+	s.recordBrokerResponse()
+	s.rejectUndecided(func(*queue.Row) bool { return true })
+}
+
+// handleBusy handles an [ErrBusy] failure. It opens the breaker of the row's topic, which chooses the row's delay.
+func (s *forwarderSession) handleBusy(row *queue.Row, err error, now time.Time) queue.Result {
+	s.f.reportBusy(row, err)
+	s.f.breakers.Open(row.Envelope.Topic, now)
 
 	const failed = true
-	delay := s.f.breakers.Defer(lane[0].outageRow(), failed, now)
-	s.bufferOutageRelease(lane, err, delay)
+	delay := s.f.breakers.Defer(outageRow(row), failed, now)
+	return queue.Result{Action: queue.GiveBack, Delay: delay, Reason: outageReason(err)}
 }
 
-// handlePartitionBusy handles a failure of the first of the given rows that affects only one partition of its topic.
-// Like [forwarderSession.handleBusy], it releases the rows without counting a rejection. It leaves the topic's breaker
-// closed, so that the other partitions continue.
-//
-// Without a breaker, the throttle limits the calls for the rows that keep failing. started is when the publish call
-// began.
-func (s *forwarderSession) handlePartitionBusy(lane []*leasedRow, err error, started, now time.Time) {
-	c := lane[0].claimed
-	failed := lane[0].outageRow()
-	s.f.increment(s.f.metrics.Unavailable, c)
-	s.f.logRepeating(logTopicBusy, truncateError(err), s.f.logFields(c))
+// handlePartitionBusy handles a failure that affects only one partition of the row's topic. It leaves the topic's
+// breaker closed, so that the other partitions continue. The throttle limits the calls for the rows that keep failing.
+func (s *forwarderSession) handlePartitionBusy(row *queue.Row, err error, now time.Time) queue.Result {
+	s.f.reportBusy(row, err)
 
-	s.failureThrottle.RecordFailure(failed, started, now)
-	s.bufferOutageRelease(lane, err, s.f.cfg.outageConfig().RetryDelay(failed))
+	failed := outageRow(row)
+	s.failureThrottle.RecordFailure(failed, row.DeliveringSince(), now)
+
+	delay := s.f.cfg.outageConfig().RetryDelay(failed)
+	return queue.Result{Action: queue.GiveBack, Delay: delay, Reason: outageReason(err)}
 }
 
-// handleUnavailable handles an [ErrUnavailable] failure of the first of the given rows.
-//
-// It releases all the rows without counting a rejection, stops publishing, and makes the health check report the
+// reportBusy counts and logs the failure of a row whose destination is busy.
+func (f *Forwarder) reportBusy(row *queue.Row, err error) {
+	f.telemetry.Count(f.telemetry.Metrics.Unavailable, row)
+	logTopicBusy.LogRepeating(f.cfg.Logger, queue.TruncateError(err), f.telemetry.LogFields(row))
+}
+
+// handleUnavailable handles an [ErrUnavailable] failure. It stops publishing, and makes the health check report the
 // outage.
-func (s *forwarderSession) handleUnavailable(lane []*leasedRow, err error, now time.Time) {
-	c := lane[0].claimed
-	s.f.increment(s.f.metrics.Unavailable, c)
-
-	s.bufferOutageRelease(lane, err, noDelay) // keep the due time, so that the row's age reflects the outage
+func (s *forwarderSession) handleUnavailable(row *queue.Row, err error, now time.Time) queue.Result {
+	s.f.telemetry.Count(s.f.telemetry.Metrics.Unavailable, row)
 
 	// The health check finds the outage through failingSession; see [Forwarder.outageError].
 	s.f.failingSession.Store(s)
-	tripped := s.outageDetector.RecordUnavailable(c.Lease.Seq, err, now)
+	tripped := s.outageDetector.RecordUnavailable(row.Lease.Seq, err, now)
 	s.handleOutage(err, tripped)
+
+	// Without a delay, the row keeps its due time, so that its age reflects the outage.
+	return queue.Result{Action: queue.GiveBack, Reason: outageReason(err)}
 }
 
-// bufferOutageRelease is like [forwarderSession.bufferRelease], after the first row has failed with an error that does
-// not count as a rejection. The release stores err in that row, so that [Store.FailureGroups] can report it.
-func (s *forwarderSession) bufferOutageRelease(lane []*leasedRow, err error, delay time.Duration) {
-	failed := lane[0]
-	if s.f.servesInbox() || failed.releasedForPause {
-		s.bufferRelease(lane, delay)
-		return
-	}
-
-	failed.doNotPublish = true
-	s.unwritten.releases = append(s.unwritten.releases, Release{
-		Lease:       failed.claimed.Lease,
-		Delay:       delay,
-		outageError: cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error"),
-	})
-
-	s.bufferRelease(lane[1:], noDelay)
+// outageReason returns the text that a row stores after an error that does not count as a rejection, so that
+// [Store.FailureGroups] can report it.
+func outageReason(err error) string {
+	return cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error")
 }
 
 // undecidedFailure is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
@@ -153,30 +211,22 @@ func (s *forwarderSession) bufferOutageRelease(lane []*leasedRow, err error, del
 //   - If no other row is left to try, or the decision takes longer than PublishTimeout, the row is retried later, and
 //     no rejection is counted.
 type undecidedFailure struct {
-	lane     []*leasedRow
-	err      error
-	failedAt time.Time
+	row *queue.Row
+	err error
 }
 
-// handleUnclassified handles an unclassified failure of the first of the given rows; see [undecidedFailure].
-func (s *forwarderSession) handleUnclassified(lane []*leasedRow, err error, started, now time.Time) {
-	s.f.increment(s.f.metrics.Unclassified, lane[0].claimed)
-
-	// The rows stay leased, but no worker may publish them.
-	for _, row := range lane {
-		row.doNotPublish = true
-	}
-	s.undecided = append(s.undecided, undecidedFailure{lane: lane, err: err, failedAt: now})
-
-	failed := lane[0].outageRow()
+// handleUnclassified handles an unclassified failure; see [undecidedFailure].
+func (s *forwarderSession) handleUnclassified(row *queue.Row, err error, now time.Time) queue.Result {
+	s.f.telemetry.Count(s.f.telemetry.Metrics.Unclassified, row)
+	s.undecided = append(s.undecided, undecidedFailure{row: row, err: err})
 
 	// The throttle records the failure, and says whether it was expected from earlier failures. The detector does not
 	// count an expected failure toward an outage.
-	failure := s.failureThrottle.RecordFailure(failed, started, now)
+	failure := s.failureThrottle.RecordFailure(outageRow(row), row.DeliveringSince(), now)
 
 	// If this failure starts an outage, or an outage began during the call, the broker explains it. The rows with
 	// undecided failures are then released without a rejection.
-	tripped := s.outageDetector.RecordUnclassified(failed.Seq, err, failure, now)
+	tripped := s.outageDetector.RecordUnclassified(row.Lease.Seq, err, failure, now)
 	if tripped {
 		s.handleOutage(err, tripped)
 	} else if s.outageDetector.IsDown() {
@@ -188,6 +238,8 @@ func (s *forwarderSession) handleUnclassified(lane []*leasedRow, err error, star
 	if s.outageDetector.Readiness(now) != nil {
 		s.f.failingSession.Store(s)
 	}
+
+	return queue.Result{Action: queue.Hold}
 }
 
 // recordBrokerResponse records that the broker responded, which ends an outage.
@@ -196,7 +248,7 @@ func (s *forwarderSession) handleUnclassified(lane []*leasedRow, err error, star
 func (s *forwarderSession) recordBrokerResponse() {
 	if recovered := s.outageDetector.RecordResponse(); recovered {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
-		s.claimNow.signal()
+		s.engine.ClaimNow()
 	}
 	s.brokerErr = nil
 }
@@ -209,25 +261,23 @@ func (s *forwarderSession) recordBrokerResponse() {
 func (s *forwarderSession) handleOutage(err error, tripped bool) {
 	s.brokerErr = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
 	if tripped {
-		logBrokerUnavailable.Log(s.f.cfg.Logger, truncateError(err), watermill.LogFields{"times": s.outageDetector.Trips()})
-		s.claimNow.signal()
+		logBrokerUnavailable.Log(s.f.cfg.Logger, queue.TruncateError(err), watermill.LogFields{"times": s.outageDetector.Trips()})
+		s.engine.ClaimNow()
 	}
 	s.releaseUndecided()
 }
 
-// rejectUndecidedIfBrokerWorks counts a rejection for each row that failed for an unknown reason, if another row
-// has been published since its claim, which shows that the broker was available. The other failed
-// rows stay undecided. During shutdown, all of them are released without a rejection instead.
-func (s *forwarderSession) rejectUndecidedIfBrokerWorks() {
+// rejectUndecided counts a rejection for each undecided row for which brokerWorked returns true. The other rows stay
+// undecided. During shutdown, all of them are released without a rejection instead.
+func (s *forwarderSession) rejectUndecided(brokerWorked func(*queue.Row) bool) {
 	if s.runCtx.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
 		s.releaseUndecided()
 	}
 
 	undecided := s.undecided[:0]
 	for _, failure := range s.undecided {
-		brokerWasAvailable := s.publishedCount > failure.lane[0].publishedCountAtClaim
-		if brokerWasAvailable {
-			s.bufferRejection(failure.lane, failure.err, s.f.cfg.unclassifiedPolicy())
+		if brokerWorked(failure.row) {
+			s.engine.RejectHeld(failure.row, failure.err, s.f.cfg.unclassifiedPolicy())
 		} else {
 			undecided = append(undecided, failure)
 		}
@@ -235,55 +285,38 @@ func (s *forwarderSession) rejectUndecidedIfBrokerWorks() {
 	s.undecided = undecided
 }
 
-// releaseUndecided releases the rows that failed to publish for an unknown reason, without counting
-// a rejection. Each gets a backoff delay, so that other rows are tried first.
+// releaseUndecided releases the undecided rows, without counting a rejection. Each gets a backoff delay, so that other
+// rows are tried first.
 func (s *forwarderSession) releaseUndecided() {
 	for _, failure := range s.undecided {
-		failed := failure.lane[0]
-		delay := s.f.cfg.outageConfig().RetryDelay(failed.outageRow())
-		s.bufferOutageRelease(failure.lane, failure.err, delay)
+		delay := s.f.cfg.outageConfig().RetryDelay(outageRow(failure.row))
+		s.engine.ReleaseHeld(failure.row, delay, outageReason(failure.err))
 	}
 	s.undecided = nil
 }
 
-// resolveUndecided is called when publishing ends, and decides the rows that failed for an unknown reason.
-// [forwarderSession.rejectUndecidedIfBrokerWorks] counts a rejection for those whose message was the cause. The rest
-// are released for a later retry, without a rejection.
-func (s *forwarderSession) resolveUndecided() {
+// DecideHeld implements [queue.Supervisor]. It counts a rejection for an undecided row if another row has been published
+// since its claim, which shows that the broker was available. The rest are released for a later retry, and RunOnce
+// reports their failure.
+func (s *forwarderSession) DecideHeld() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.resolveUndecidedLocked()
-}
 
-// resolveUndecidedLocked implements [forwarderSession.resolveUndecided] for a caller that holds s.mu. If a failure
-// remains unexplained, it also sets s.brokerErr, so that RunOnce reports the failure.
-func (s *forwarderSession) resolveUndecidedLocked() {
-	s.rejectUndecidedIfBrokerWorks()
+	s.rejectUndecided(s.engine.CompletedSinceClaim)
 
 	for _, failure := range s.undecided {
-		s.f.logRepeating(logFailureUnclassified, truncateError(failure.err), s.f.logFields(failure.lane[0].claimed))
+		fields := s.f.telemetry.LogFields(failure.row)
+		logFailureUnclassified.LogRepeating(s.f.cfg.Logger, queue.TruncateError(failure.err), fields)
 		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", failure.err)
 	}
-
-	if len(s.undecided) > 0 {
-		s.releaseUndecided()
-		s.outcomesAdded.signal()
-	}
+	s.releaseUndecided()
 }
 
-// resolveUndecidedIfOverdue rejects or releases all rows that failed for an unknown reason, once any of them has
-// been undecided for longer than PublishTimeout. Without this timeout, another row's stuck publish
-// call could postpone the decision indefinitely.
-func (s *forwarderSession) resolveUndecidedIfOverdue() {
+// AbandonHeld implements [queue.Supervisor].
+func (s *forwarderSession) AbandonHeld() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
-	for _, failure := range s.undecided {
-		if time.Since(failure.failedAt) > s.f.cfg.PublishTimeout {
-			s.resolveUndecidedLocked()
-			return
-		}
-	}
+	s.releaseUndecided()
 }
 
 // outageError returns the last publish error during an outage, and otherwise nil.
@@ -298,12 +331,5 @@ func (f *Forwarder) outageError() error {
 
 	// The detector assumes a recovery if no publish has failed by the time that a retry was due. A retry that hangs
 	// has not failed yet either. Pass the start of the oldest running call, so that the outage is still reported.
-	oldestCall := time.Now()
-	for _, row := range s.leased {
-		if row.isPublishing() && row.publishingSince.Before(oldestCall) {
-			oldestCall = row.publishingSince
-		}
-	}
-
-	return s.outageDetector.Readiness(oldestCall)
+	return s.outageDetector.Readiness(s.engine.OldestDelivery())
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 )
 
-// This file passes leased rows to the publisher, one at a time or in groups. No transaction is open
-// during those calls.
+// This file is the forwarder's destination. It passes leased rows to the publisher, one at a time or in groups.
 
 // Metadata keys that the forwarder adds to a published message. A key is added only if the
 // corresponding envelope field is set. It never overwrites an entry that the producer set. These
@@ -62,53 +62,36 @@ func messageWithEnvelopeMetadata(e Envelope) *message.Message {
 	return m
 }
 
-// subscribedQueue identifies the source of an inboxstore.Subscriber. Its method is never called.
-//
-// The subscriber's deliver function sets the message's context, and returns only when the handler is done.
-// [Forwarder.publish] therefore need not attach a context to the message, nor keep the context alive after the call.
-type subscribedQueue interface{ Subscribed() }
+// Deliver implements [queue.Destination]. It passes one row to the publisher.
+func (s *forwarderSession) Deliver(ctx context.Context, row *queue.Row) queue.Result {
+	err := s.f.publish(ctx, row)
+	return s.judge(ctx, row, err)
+}
 
-// publish passes one row to the publisher or, for an inbox queue, to the consumer. It records a span for the call, and
-// returns the call's error with the class that [ForwarderConfig.Classifier] gives it.
+// RetryPolicy implements [queue.Destination].
+func (s *forwarderSession) RetryPolicy(row *queue.Row) queue.RetryPolicy {
+	return s.f.cfg.rejectedPolicy(row.Unclassified)
+}
+
+// publish passes one row to the publisher. It records a span for the call, and returns the call's error with the class
+// that [ForwarderConfig.Classifier] gives it.
 //
 // The message's context is canceled if the call exceeds PublishTimeout, or if ctx is canceled during the call, which
-// happens when the graceful shutdown times out.
-//
-// The context is not canceled when the publisher returns, because an in-process broker may pass it
-// to a handler. The exception is a [subscribedQueue].
-func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
-	_, isSubscribedQueue := f.source.(subscribedQueue)
-	toSubscriber := isSubscribedQueue && f.servesInbox()
-
-	var callCtx context.Context
-	var cancel context.CancelFunc
-	if toSubscriber {
-		callCtx, cancel = context.WithCancel(ctx)
-		defer cancel()
-	} else {
-		// The context can outlive the call, so it follows ctx only until the publisher returns.
-		callCtx, cancel = context.WithCancel(context.WithoutCancel(ctx))
-		stopFollowing := context.AfterFunc(ctx, cancel)
-		defer stopFollowing()
-	}
-
+// happens when the graceful shutdown times out. It is not canceled when the publisher returns, because an in-process
+// broker may pass it to a handler.
+func (f *Forwarder) publish(ctx context.Context, row *queue.Row) error {
+	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stopFollowing := context.AfterFunc(ctx, cancel)
+	defer stopFollowing()
 	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
 
-	callCtx, endSpan := f.startSpan(callCtx, c)
-	outcome := outcomePanic // overwritten if the publisher returns
-	defer func() { endSpan(outcome, err) }()
+	callCtx, span := f.startSpan(callCtx, row)
+	defer span.Finish()
 
-	var msg *message.Message
-	if toSubscriber {
-		msg = messageWithEnvelopeMetadata(c.Envelope)
-	} else {
-		msg = outgoingMessage(callCtx, c.Envelope)
-	}
-
-	publishErr := f.deliver(callCtx, msg, c)
-	err = f.applyClassifier(ctx, c, publishErr)
-	outcome = spanOutcome(err)
+	publishErr := f.publisher.Publish(row.Envelope.Topic, outgoingMessage(callCtx, Envelope(row.Envelope)))
+	err := f.applyClassifier(ctx, row, publishErr)
+	setSpanOutcome(&span, err)
 
 	return err
 }
@@ -129,87 +112,57 @@ type EachPublisher interface {
 	PublishEach(topic string, messages ...*message.Message) []error
 }
 
-// maxGroupSize limits the rows in one call to an [EachPublisher].
-const maxGroupSize = 64
+// CanGroup implements [queue.Grouper]. A row that is being retried cannot share a PublishEach call, unless only
+// [ErrBusy] delayed it. The row may have made the publisher panic, and a panic in a shared call cannot be attributed to
+// one row.
+func (s *forwarderSession) CanGroup(row *queue.Row) bool {
+	return s.f.eachPublisher != nil && s.f.breakers.OnlyDeferred(outageRow(row))
+}
 
-// publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's
-// result. publishCtx is canceled only when the graceful shutdown times out.
-func (r *forwarderRun) publishGroup(publishCtx context.Context, group []*leasedRow) {
-	// A group is one entry of the queue from which the workers take their rows. beginEntry and endEntry count this
-	// worker as active. If no other rows are left to publish, endEntry also rejects or releases the rows that have
-	// failed with an unclassified error and were waiting for other results to show its cause.
-	r.beginEntry()
-	defer r.endEntry()
-
-	// mustStop is true during a shutdown or a broker outage. All rows of a group have the same topic, so the first row
-	// shows whether they are paused. releaseQueued skips the rows that releaseIfPaused has already released.
-	if r.mustStop() || r.releaseIfPaused(group[0]) {
-		r.releaseQueued(group)
-		return
+// DeliverGroup implements [queue.Grouper], with a single PublishEach call.
+func (s *forwarderSession) DeliverGroup(ctx context.Context, rows []*queue.Row) []queue.Result {
+	results := make([]queue.Result, len(rows))
+	for i, err := range s.f.publishEach(ctx, rows) {
+		results[i] = s.judge(ctx, rows[i], err)
 	}
+	return results
+}
 
-	group = slices.DeleteFunc(group, func(row *leasedRow) bool { return !r.beginPublishOrRelease(row) })
-	if len(group) == 0 {
-		return
-	}
-
-	// An in-process broker may pass the messages' context to a handler, which can outlast the call. The context is
-	// therefore canceled only during the call: by PublishTimeout, or by the cancellation of publishCtx.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(publishCtx))
-	timer := time.AfterFunc(r.f.cfg.PublishTimeout, cancel)
-	defer timer.Stop()
-	stopFollowing := context.AfterFunc(publishCtx, cancel)
+// publishEach is like [Forwarder.publish] for rows of one topic. It returns one error per row.
+func (f *Forwarder) publishEach(ctx context.Context, rows []*queue.Row) []error {
+	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stopFollowing := context.AfterFunc(ctx, cancel)
 	defer stopFollowing()
+	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
+	defer timer.Stop()
 
-	messages := make([]*message.Message, len(group))
-	endSpans := make([]func(outcome string, err error), len(group))
-	for i, row := range group {
-		c := row.claimed
-		spanCtx, endSpan := r.f.startSpan(ctx, c)
-		endSpans[i] = endSpan
-		messages[i] = outgoingMessage(spanCtx, c.Envelope)
+	messages := make([]*message.Message, len(rows))
+	spans := make([]queue.Span, len(rows))
+	for i, row := range rows {
+		spanCtx, span := f.startSpan(callCtx, row)
+		spans[i] = span
+		messages[i] = outgoingMessage(spanCtx, Envelope(row.Envelope))
 	}
-
-	// If the publisher panics, end the spans that are still open.
-	endedSpans := 0
 	defer func() {
-		for _, endSpan := range endSpans[endedSpans:] {
-			endSpan(outcomePanic, nil)
+		for i := range spans {
+			spans[i].Finish()
 		}
 	}()
 
-	errs := r.f.eachPublisher.PublishEach(group[0].claimed.Envelope.Topic, messages...)
+	publishErrs := f.eachPublisher.PublishEach(rows[0].Envelope.Topic, messages...)
 
-	for i := range group {
+	errs := make([]error, len(rows))
+	for i, row := range rows {
 		// A missing result must not count as a success, because the message might be lost. Treat it as an unclassified
 		// error.
-		err := errNoResult
-		if i < len(errs) {
-			err = r.f.applyClassifier(publishCtx, group[i].claimed, errs[i])
+		errs[i] = errNoResult
+		if i < len(publishErrs) {
+			errs[i] = f.applyClassifier(ctx, row, publishErrs[i])
 		}
-
-		endSpans[i](spanOutcome(err), err)
-		endedSpans++
-
-		// recordResult takes a lane: the rows of one ordering key, of which a failure withholds the later ones. The
-		// rows of a group have no ordering key, so each is a lane of one row.
-		r.recordResult(publishCtx, group[i:i+1:i+1], err)
-	}
-}
-
-// beginPublishOrRelease marks a row of a group as being published. It releases the row instead, and returns false, if
-// the circuit breaker of its topic is open, if the throttle delays the row, or if its lease may have expired.
-func (r *forwarderRun) beginPublishOrRelease(row *leasedRow) (started bool) {
-	if r.releaseIfDeferred([]*leasedRow{row}) {
-		return false
+		setSpanOutcome(&spans[i], errs[i])
 	}
 
-	if !r.tryBeginPublish(row) {
-		r.releaseQueued([]*leasedRow{row})
-		return false
-	}
-
-	return true
+	return errs
 }
 
 // errNoResult is used for a message for which PublishEach returned no result.

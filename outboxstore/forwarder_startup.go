@@ -14,10 +14,9 @@ import (
 // the tables or privileges are wrong, and retries after any other error.
 //
 // If ctx is canceled first, it starts nothing and returns no error.
-func (f *Forwarder) awaitStartup(ctx context.Context) (stopHeartbeats func(), err error) {
-	var failures failureStreak
-	for {
-		stopHeartbeats, err := f.startUp(ctx)
+func (s *forwarderSession) awaitStartup(ctx context.Context) (stopHeartbeats func(), err error) {
+	for failures := 0; ; failures++ {
+		stopHeartbeats, err := s.f.startUp(ctx)
 		if err == nil {
 			return stopHeartbeats, nil
 		}
@@ -28,9 +27,7 @@ func (f *Forwarder) awaitStartup(ctx context.Context) (stopHeartbeats func(), er
 			return nil, fmt.Errorf("outboxstore: %w", err)
 		}
 
-		backoff := failures.nextBackoff(f.cfg.MaxPause)
-		failures.recordFailure(f, logClaimFailed, err, backoff)
-		timeutil.Sleep(ctx, backoff)
+		s.engine.BackOff(ctx, err, failures)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/notify"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

@@ -3,7 +3,10 @@ package outboxstore
 import (
 	"context"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -41,10 +44,8 @@ func (packageAPI) CompleteIn(ctx context.Context, m *Memory, lease Lease) (bool,
 	return m.completeIn(ctx, lease)
 }
 
-func (packageAPI) NewConsumer(queue leaseQueue, consumer string, deliver deliverFunc, cfg ForwarderConfig) (*Forwarder, error) {
-	cfg.setDefaults()
-	if err := cfg.validate(); err != nil {
-		return nil, err
-	}
-	return newForwarder(queue, deliver, cfg, consumerNames(consumer)), nil
+func (packageAPI) EngineSource(store leaseQueue) queue.Source {
+	return engineSource{store: store, keepCompleted: true}
 }
+
+func (packageAPI) NewMessage(e Envelope) *message.Message { return messageWithEnvelopeMetadata(e) }

@@ -1,8 +1,8 @@
 package outboxstore
 
 import (
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 )
 
 // sqlQueue claims due rows, and renews and ends their leases.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

@@ -33,7 +33,7 @@ type Release struct {
 	// therefore its position in the claim order.
 	Delay time.Duration
 
-	outageError string // why the publish has failed, if it did; see [forwarderSession.bufferOutageRelease]
+	outageError string // why the publish has failed, if it did; see [outageReason]
 
 	//lint:ignore U1000 package backend reaches the field through its promoted methods
 	releaseOptions

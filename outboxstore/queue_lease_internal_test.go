@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 )
 
 func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {

@@ -6,8 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 )
 
 func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
@@ -34,15 +33,4 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 
 		require.Equal(t, wantFull, scan.BeginClaim(later.Add(cursor.FullEvery)).Full, "attempt %d", attempt)
 	}
-}
-
-func TestC8_ReleaseRewindsToItsFirstRow(t *testing.T) {
-	dueAt := func(due int64) *leasedRow {
-		return &leasedRow{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}}
-	}
-	s := &forwarderSession{f: &Forwarder{}, leased: map[int64]*leasedRow{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
-	second := s.rewindFor(Lease{Seq: 2})
-
-	require.Equal(t, storage.Rewind{Due: 20, Seq: 2}, second.Union(s.rewindFor(Lease{Seq: 3})))
-	require.Zero(t, second.Union(s.rewindFor(Lease{Seq: 4})), "with an unknown row")
 }

@@ -39,7 +39,7 @@ type sealed interface {
 func (s *Store) sqlStore() *Store  { return s }
 func (m *Memory) sqlStore() *Store { return nil }
 
-// leaseQueue is what a forwarder drives: an outbox, or one of the inbox's queues.
+// leaseQueue is what an [engineSource] adapts: an outbox, or one of the inbox's queues.
 type leaseQueue interface {
 	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)
 	Complete(ctx context.Context, leases []Lease, keep bool) (int, error)
@@ -54,11 +54,7 @@ type leaseQueue interface {
 type sourceQueue struct{ Source }
 
 func (q sourceQueue) Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error) {
-	list := make([]storage.Lease, len(leases))
-	for i, l := range leases {
-		list[i] = l
-	}
-	return storeapi.OutboxOf(q.Source).Renew(ctx, list, lease)
+	return storeapi.OutboxOf(q.Source).Renew(ctx, convertLeases[storage.Lease](leases), lease)
 }
 
 func (q sourceQueue) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {

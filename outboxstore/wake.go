@@ -13,12 +13,3 @@ func (w wakeSignal) signal() {
 	default: // a signal is already buffered
 	}
 }
-
-// clear discards a buffered signal. A receiver calls it just before it checks for work anyway, to avoid a second
-// check.
-func (w wakeSignal) clear() {
-	select {
-	case <-w:
-	default:
-	}
-}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -20,7 +21,7 @@ import (
 // api has no state, so the handle of a zero Store provides it.
 var api = backend.Of(new(outboxstore.Store))
 
-// Source is a queue from which a forwarder leases rows. [outboxstore.Store] and [storeapi.OutboxProtocol] document the methods.
+// Source is a queue from which rows are leased. [outboxstore.Store] and [storeapi.OutboxProtocol] document the methods.
 type Source interface {
 	Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error)
 	Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error)
@@ -30,19 +31,13 @@ type Source interface {
 	Wake() <-chan struct{}
 }
 
-// Deliver passes a row's message to a handler and waits for the result.
-//
-//   - Returning nil completes the row.
-//   - An error wrapped with [outboxstore.Rejected] counts as a rejection, and the row is retried after a delay.
-//   - context.Canceled releases the row without counting a rejection.
-//
-// ctx is also the message's context. It is canceled when the call exceeds PublishTimeout, or DrainTimeout during shutdown.
-type Deliver = func(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error
+// ForEngine returns source in the form that a [queue.Engine] drives.
+func ForEngine(source Source) queue.Source { return api.EngineSource(source) }
 
-// NewConsumer returns a forwarder that delivers the rows of a queue to the named consumer. It uses the inbox's names for
-// its log lines, metrics and spans.
-func NewConsumer(source Source, consumer string, deliver Deliver, cfg outboxstore.ForwarderConfig) (*outboxstore.Forwarder, error) {
-	return api.NewConsumer(source, consumer, deliver, cfg)
+// NewMessage returns a copy of a row's message, with the envelope's content type, source and event time added to its
+// metadata. It sets no context.
+func NewMessage(row *queue.Row) *message.Message {
+	return api.NewMessage(outboxstore.Envelope(row.Envelope))
 }
 
 // Protocol has the operations that every outbox and queue has, beside its exported methods.

@@ -2,6 +2,7 @@ package timeutil
 
 import (
 	"math"
+	"math/rand/v2"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -26,4 +27,12 @@ func Doubled(first, limit time.Duration, n int) time.Duration {
 		return limit
 	}
 	return first << n
+}
+
+// Jittered is like [Doubled], but adds ±20% jitter, so that operations that failed together are not retried together.
+// The result is never below 80% of first or above limit.
+func Jittered(first, limit time.Duration, n int) time.Duration {
+	d := Doubled(first, limit, n)
+	jitter := d / 5
+	return min(limit, d-jitter+rand.N(2*jitter+1))
 }

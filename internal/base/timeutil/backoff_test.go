@@ -2,10 +2,12 @@ package timeutil_test
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
@@ -35,5 +37,27 @@ func TestDoubled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			assert.Equal(t, c.want, timeutil.Doubled(c.first, c.limit, c.n))
 		})
+	}
+}
+
+func TestJittered(t *testing.T) {
+	const low, high = 100, 1000
+
+	for steps, want := range map[int]struct{ from, to time.Duration }{
+		-1:   {from: 80, to: 120},
+		0:    {from: 80, to: 120},
+		1:    {from: 160, to: 240},
+		3:    {from: 640, to: 960},
+		4:    {from: 800, to: 1000},
+		1000: {from: 800, to: 1000},
+	} {
+		var got []time.Duration
+		for range 100 {
+			got = append(got, timeutil.Jittered(low, high, steps))
+		}
+
+		require.GreaterOrEqual(t, slices.Min(got), want.from, "%d steps", steps)
+		require.LessOrEqual(t, slices.Max(got), want.to, "%d steps", steps)
+		require.Less(t, slices.Min(got), slices.Max(got), "%d steps have no jitter", steps)
 	}
 }

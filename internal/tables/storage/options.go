@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// The forwarder claims (leases) rows from an outboxstore.Source, and later completes, releases or rejects them. The
-// inbox's queues run on the same forwarder. A "cursor" is the position at which a store's next claim resumes its
+// The engine of package queue claims (leases) rows from the outbox or an inbox queue, and later completes, releases or
+// rejects them. A "cursor" is the position at which a store's next claim resumes its
 // search, so a row that becomes claimable behind a cursor is missed until the cursor is rewound.
 
 // ClaimOptions are the fields of an outboxstore.ClaimRequest that only the library sets. A row that they exclude still

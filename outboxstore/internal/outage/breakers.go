@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // This file handles topics whose publisher reports a busy destination. Such a failure opens the topic's breaker for a
@@ -71,7 +73,7 @@ func (b *Breakers) Open(topic string, now time.Time) {
 		// backlog, raise the maximum backoff to the time that all groups take, so that these claims
 		// do not delay other topics.
 		limit := min(max(b.cfg.MaxPartialBackoff(), t.staggerDelay()), b.cfg.MaxRetry)
-		t.openUntil = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
+		t.openUntil = now.Add(timeutil.Jittered(b.cfg.MinRetry, limit, t.trips))
 		t.trips++
 
 		t.deferredSeveral = t.deferredCount > 1

@@ -12,7 +12,6 @@
 package outage
 
 import (
-	"math/rand/v2"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
@@ -63,16 +62,7 @@ func (c Config) MaxPartialBackoff() time.Duration {
 
 // backoff returns the delay during an outage: about a second, doubled steps times, up to MaxBackoff.
 func (c Config) backoff(steps int) time.Duration {
-	return Backoff(min(time.Second, c.MaxBackoff), c.MaxBackoff, steps)
-}
-
-// Backoff returns an exponential backoff delay: low, doubled steps times and capped at high. It adds
-// ±20% jitter so that operations that failed together are not retried together. The result is never
-// below 80% of low or above high.
-func Backoff(low, high time.Duration, steps int) time.Duration {
-	d := timeutil.Doubled(low, high, steps)
-	jitter := d / 5
-	return min(high, d-jitter+rand.N(2*jitter+1))
+	return timeutil.Jittered(min(time.Second, c.MaxBackoff), c.MaxBackoff, steps)
 }
 
 // clearIfFull empties m if it has reached limit. An entry is normally removed when this forwarder publishes its row,

@@ -75,28 +75,6 @@ func (s *scenario) about(want, got time.Duration) { s.InDelta(want, got, float64
 // firstAttempt returns a row of the topic "orders" that has been claimed once.
 func firstAttempt(seq int64) Row { return Row{Seq: seq, Topic: "orders", Attempt: 1} }
 
-func TestBackoff(t *testing.T) {
-	const low, high = 100, 1000
-
-	for steps, want := range map[int]struct{ from, to time.Duration }{
-		-1:   {from: 80, to: 120},
-		0:    {from: 80, to: 120},
-		1:    {from: 160, to: 240},
-		3:    {from: 640, to: 960},
-		4:    {from: 800, to: 1000},
-		1000: {from: 800, to: 1000},
-	} {
-		var got []time.Duration
-		for range 100 {
-			got = append(got, Backoff(low, high, steps))
-		}
-
-		require.GreaterOrEqual(t, slices.Min(got), want.from, "%d steps", steps)
-		require.LessOrEqual(t, slices.Max(got), want.to, "%d steps", steps)
-		require.Less(t, slices.Min(got), slices.Max(got), "%d steps have no jitter", steps)
-	}
-}
-
 func TestStateIsLimited(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	b := NewBreakers(testConfig)

@@ -1,6 +1,10 @@
 package outage
 
-import "time"
+import (
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
 
 // This file uses these terms:
 //
@@ -283,7 +287,7 @@ func (b *failureBreaker) recordFailure(started, now time.Time, published int64, 
 
 	// Delay the rows for at least as long as the failed calls took, up to maxBackoff. Slow failures
 	// then leave the workers time for other rows.
-	backoff := Backoff(minBackoff, maxBackoff, b.trips)
+	backoff := timeutil.Jittered(minBackoff, maxBackoff, b.trips)
 	b.openUntil = now.Add(max(backoff, min(b.timeInFailedCalls, maxBackoff)))
 
 	b.failures = 0

@@ -23,7 +23,7 @@ var commonReasons = map[string]string{
 const loweredLimit = 20
 
 const (
-	keysPerClaim = 1000   // MaxKeys in outboxstore/internal/cursor
+	keysPerClaim = 1000   // MaxKeys in internal/queue/cursor
 	consoleLimit = 10_000 // the rows that the console counts or sorts in each queue
 )
 

@@ -1,4 +1,4 @@
-package outboxstore
+package queue
 
 import (
 	"errors"
@@ -10,18 +10,18 @@ import (
 
 func TestLogLinesNameTheirQueue(t *testing.T) {
 	for _, c := range []struct {
-		of          telemetryNames
+		of          Names
 		noun, event string
 		consumer    any
 	}{
-		{of: outboxNames, noun: "Outbox", event: "outbox"},
-		{of: consumerNames("billing"), noun: "Inbox", event: "inbox", consumer: "billing"},
+		{of: OutboxNames("kafka"), noun: "Outbox", event: "outbox"},
+		{of: InboxNames("billing"), noun: "Inbox", event: "inbox", consumer: "billing"},
 	} {
 		logger := watermill.NewCaptureLogger()
-		f := &Forwarder{cfg: ForwarderConfig{Logger: logger}, names: c.of}
+		telemetry := &Telemetry{logger: logger, names: c.of}
 
-		f.logError(logClaimFailed, errors.New("connection refused"), nil)
-		f.logInfo(logClaimRecovered, nil)
+		telemetry.logError(logClaimFailed, errors.New("connection refused"), nil)
+		telemetry.logInfo(logClaimRecovered, nil)
 
 		failed := logger.Captured()[watermill.ErrorLogLevel][0]
 		require.Equal(t, c.noun+" rows could not be claimed", failed.Msg)
