@@ -10,11 +10,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// lookalikeSource has the method that marks the source of an inbox subscriber.
-type lookalikeSource struct{ outboxstore.Source }
-
-func (lookalikeSource) Subscribed() {}
-
 // keepingPublisher keeps the last message, as an in-process broker does.
 type keepingPublisher struct{ last *message.Message }
 
@@ -25,7 +20,7 @@ func (p *keepingPublisher) Publish(_ string, messages ...*message.Message) error
 
 func (*keepingPublisher) Close() error { return nil }
 
-func TestPublishedMessageKeepsItsContextWithAnySource(t *testing.T) {
+func TestPublishedMessageKeepsItsContext(t *testing.T) {
 	store := outboxstore.NewMemory(uow.NewMemory())
 	publisher := &keepingPublisher{}
 	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{
@@ -35,7 +30,7 @@ func TestPublishedMessageKeepsItsContextWithAnySource(t *testing.T) {
 	})
 	require.NoError(t, err)
 
-	forwarder, err := outboxstore.NewForwarder(lookalikeSource{store}, publisher, outboxstore.ForwarderConfig{})
+	forwarder, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)

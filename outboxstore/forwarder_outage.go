@@ -295,9 +295,9 @@ func (s *forwarderSession) releaseUndecided() {
 	s.undecided = nil
 }
 
-// DecideHeld implements [queue.Supervisor]. It counts a rejection for an undecided row if another row has been published
-// since its claim, which shows that the broker was available. The rest are released for a later retry, and RunOnce
-// reports their failure.
+// DecideHeld implements [queue.Supervisor]. It counts a rejection for an undecided row if another row has been
+// published since its claim, which shows that the broker was available. The rest are released for a later retry, and
+// RunOnce reports their failure.
 func (s *forwarderSession) DecideHeld() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -80,7 +80,8 @@ func (s *forwarderSession) joinPeers() (leave func()) {
 	}
 }
 
-// WakePeers implements [queue.Peers]. It makes the other forwarders of the store claim without waiting for their next poll.
+// WakePeers implements [queue.Peers]. It makes the other forwarders of the store claim without waiting for their next
+// poll.
 func (s *forwarderSession) WakePeers() {
 	if s.peers == nil {
 		return
