@@ -50,7 +50,7 @@ func (d *Delivery) RecordRefusal() {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.history.hadRefusal = true
+	d.journal.hadRefusal = true
 }
 
 // An UncommittedError fails a run whose handler returned nil, but left its transaction aborted or unusable.

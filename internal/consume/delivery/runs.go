@@ -17,11 +17,12 @@ import (
 // A "try" is one pass through those middlewares. They call the next stage once, several times or not at all, and each
 // such call is a "run". The "unit" is the stage that deduplicates the message, runs the handler and commits its work.
 
-// history is the record of a delivery. Delivery.mu guards it.
-type history struct {
-	// runs only grows. A run moves to its end with each change, so that concurrent runs are judged in the order in
+// journal is the record of a delivery. Delivery.mu guards it.
+type journal struct {
+	// runs is never reset. A run moves to its end with each change, so that concurrent runs are judged in the order in
 	// which they end.
-	runs []*Run
+	runs  []*Run
+	calls int // the number of calls that the application's middlewares have begun
 
 	try        int // the number of the current try
 	enteredTry int // the latest try that has reached the application's middlewares; a pause can stop one earlier
@@ -50,8 +51,9 @@ type Run struct {
 
 	// These describe the run as the application's middlewares see it. A stage that is used without a pipeline, or as
 	// one of those middlewares, has no call.
-	call     callState
-	received error // the stages around the unit can have changed err, or have stopped the run with this error
+	call       callState
+	callsAtEnd int   // journal.calls when the call returned
+	received   error // the stages around the unit can have changed err, or have stopped the run with this error
 }
 
 // part identifies a message that the application's middlewares have passed on. A middleware can split a delivery into
@@ -95,7 +97,7 @@ func (d *Delivery) BeginTry() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.history.beginTry()
+	d.journal.beginTry()
 }
 
 // EnterMiddlewares is like [Delivery.BeginTry], for the stage that directly encloses the application's middlewares. It
@@ -110,13 +112,13 @@ func (d *Delivery) EnterMiddlewares() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.history.beginTry()
-	d.history.enteredTry = d.history.try
+	d.journal.beginTry()
+	d.journal.enteredTry = d.journal.try
+	d.journal.dropObsoleteRuns()
 }
 
 // EnclosingIn returns the innermost delivery of ctx that has entered the application's middlewares, or nil. That need
-// not be the innermost delivery: if a middleware derives a new message, [Ensure] can add a delivery for it, whose calls
-// no stage judges.
+// not be the innermost delivery: if a middleware derives a new message, [Ensure] can add a delivery for it.
 func EnclosingIn(ctx context.Context) *Delivery {
 	d := FromContext(ctx)
 	for d != nil && !d.enclosesMiddlewares.Load() {
@@ -136,6 +138,7 @@ func (d *Delivery) BeginCall(msg *message.Message) *Run {
 
 	run := d.addRun(msg)
 	run.call = callOpen
+	d.journal.calls++
 	return run
 }
 
@@ -152,7 +155,8 @@ func (d *Delivery) EndCall(run *Run, err error) {
 
 	run.call = call
 	run.received = err
-	d.history.moveToEnd(run)
+	run.callsAtEnd = d.journal.calls
+	d.journal.moveToEnd(run)
 }
 
 func callEnd(err error) callState {
@@ -173,12 +177,12 @@ func (d *Delivery) EnterUnit(msg *message.Message) *Run {
 	defer d.mu.Unlock()
 
 	run := d.callBeforeUnit(msg)
-	d.history.advance(run, runInUnit)
+	d.journal.advance(run, runInUnit)
 	return run
 }
 
-// LeaveUnit records the error with which run leaves the unit. nil means that the message is handled, unless the unit
-// has skipped it.
+// LeaveUnit records the error with which run leaves the unit. nil means that the message is handled, unless it was
+// skipped or ignored inside the unit, which can enclose other stages and even another unit.
 func (d *Delivery) LeaveUnit(run *Run, err error) {
 	d.effects.inRun.Store(false)
 
@@ -191,17 +195,19 @@ func (d *Delivery) LeaveUnit(run *Run, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	switch {
-	case err != nil:
+	if err != nil {
 		run.err = err
 		run.errCounts = counts
 		run.doubt = doubt
-		d.history.advance(run, runFailed)
-	case run.state == runSkipped:
-		d.history.advance(run, runSkipped)
-	default:
-		d.history.advance(run, runHandled)
+		d.journal.advance(run, runFailed)
+		return
 	}
+
+	state := runHandled
+	if latest := decidingRun(d.journal.runs); latest != nil && latest.state.isUnhandled() {
+		state = latest.state
+	}
+	d.journal.advance(run, state)
 }
 
 // LeaveUnitIgnored is like [Delivery.LeaveUnit], for a message that a cqrs processor has ignored.
@@ -210,7 +216,7 @@ func (d *Delivery) LeaveUnitIgnored(run *Run) {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.history.advance(run, runIgnored)
+	d.journal.advance(run, runIgnored)
 }
 
 // RecordSkip records that msg is skipped as a duplicate. d may be nil.
@@ -221,7 +227,7 @@ func (d *Delivery) RecordSkip(msg *message.Message) {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.history.advance(d.unfinishedRun(msg), runSkipped)
+	d.journal.advance(d.callBeforeUnit(msg), runSkipped)
 }
 
 // RefuseRun is like [Delivery.RecordRefusal], for a stage that fails the run of msg with err before the unit. A
@@ -236,8 +242,8 @@ func (d *Delivery) RefuseRun(msg *message.Message, err error) {
 
 	run := d.callBeforeUnit(msg)
 	run.err = err
-	d.history.advance(run, runRefused)
-	d.history.hadRefusal = true
+	d.journal.advance(run, runRefused)
+	d.journal.hadRefusal = true
 }
 
 // Conclude records what a stage outside the application's middlewares has made of the runs so far. cause is the error
@@ -249,7 +255,7 @@ func (d *Delivery) Conclude(outcome Outcome, cause error) {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.history.conclusion = conclusion{outcome: outcome, cause: cause}
+	d.journal.conclusion = conclusion{outcome: outcome, cause: cause}
 }
 
 // MarkPassedOn sets [Verdict.PassedOn] if the application's middlewares have seen the message in an earlier delivery
@@ -261,12 +267,12 @@ func (d *Delivery) MarkPassedOn() {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.history.passedOnEarlier = true
+	d.journal.passedOnEarlier = true
 }
 
 // callBeforeUnit returns the run that is carrying msg to the unit. It adds one if there is none, as without a pipeline.
 func (d *Delivery) callBeforeUnit(msg *message.Message) *Run {
-	for _, run := range slices.Backward(d.history.runs) {
+	for _, run := range slices.Backward(d.journal.runs) {
 		if run.part.msg == msg && run.call == callOpen && run.state == runBeforeUnit {
 			return run
 		}
@@ -274,72 +280,85 @@ func (d *Delivery) callBeforeUnit(msg *message.Message) *Run {
 	return d.addRun(msg)
 }
 
-// unfinishedRun is like callBeforeUnit, but also finds a run in the unit.
-func (d *Delivery) unfinishedRun(msg *message.Message) *Run {
-	var other *Run
-	for _, run := range slices.Backward(d.history.runs) {
-		if run.state == runInUnit && run.part.msg == msg {
-			return run
-		}
-
-		// The unit works on a copy of a message that is already acked.
-		if run.state == runInUnit && IsAcked(run.part.msg) {
-			other = cmp.Or(other, run)
-		}
-	}
-
-	if other != nil {
-		return other
-	}
-	return d.callBeforeUnit(msg)
-}
-
-// addRun appends a run of msg to the history.
+// addRun appends a run of msg to the journal.
 func (d *Delivery) addRun(msg *message.Message) *Run {
-	// Most deliveries have one run, which needs no allocation.
-	run := &d.firstRun
-	if d.history.runs == nil {
-		d.history.runs = d.firstRunList[:0]
-	} else {
-		run = new(Run)
+	j := &d.journal
+	if j.runs == nil {
+		j.runs = d.runStorage.list[:0]
 	}
 
-	run.try = d.history.try
+	run := d.runStorage.newRun()
+	run.try = j.try
 	run.part = part{msg: msg, uuid: msg.UUID}
-	d.history.runs = append(d.history.runs, run)
+	j.runs = append(j.runs, run)
 	return run
 }
 
+// runStorage saves the allocations for a success, and for a duplicate that the unit skips.
+type runStorage struct {
+	runs [2]Run
+	list [2]*Run
+	used int
+}
+
+func (s *runStorage) newRun() *Run {
+	if s.used == len(s.runs) {
+		return new(Run)
+	}
+
+	s.used++
+	return &s.runs[s.used-1]
+}
+
+// dropObsoleteRuns removes the runs of earlier tries that can no longer change the verdict. A message that is held
+// through an outage can be tried indefinitely, and each run retains a copy of it.
+func (j *journal) dropObsoleteRuns() {
+	var lastSuccess, lastFailure, lastCounted *Run
+	for _, run := range j.runs {
+		switch run.state {
+		case runHandled, runSkipped:
+			lastSuccess = run
+		case runFailed:
+			lastFailure = run
+			if run.errCounts {
+				lastCounted = run
+			}
+		}
+	}
+
+	j.runs = slices.DeleteFunc(j.runs, func(run *Run) bool {
+		return run != lastSuccess && run != lastFailure && run != lastCounted
+	})
+}
+
+func (s runState) isUnhandled() bool { return s == runSkipped || s == runIgnored }
+
 func (r *Run) hasReturned() bool { return r.call != noCall && r.call != callOpen }
 
-func (h *history) beginTry() {
-	h.try++
-	h.conclusion = conclusion{}
+func (j *journal) beginTry() {
+	j.try++
+	j.conclusion = conclusion{}
 }
 
 // runsSince returns the runs of the given try and of later ones.
-func (h *history) runsSince(try int) []*Run {
-	first := len(h.runs)
-	for first > 0 && h.runs[first-1].try >= try {
+func (j *journal) runsSince(try int) []*Run {
+	first := len(j.runs)
+	for first > 0 && j.runs[first-1].try >= try {
 		first--
 	}
-	return h.runs[first:]
+	return j.runs[first:]
 }
 
 // advance sets the state of run, which thereby decides the outcome.
-func (h *history) advance(run *Run, state runState) {
+func (j *journal) advance(run *Run, state runState) {
 	run.state = state
-	h.conclusion = conclusion{}
-	h.moveToEnd(run)
+	j.conclusion = conclusion{}
+	j.moveToEnd(run)
 }
 
 // moveToEnd makes run the latest. A run that has outlasted its try, as after a timeout, joins the current one.
-func (h *history) moveToEnd(run *Run) {
-	run.try = h.try
-	if h.runs[len(h.runs)-1] == run {
-		return
-	}
-
-	i := slices.Index(h.runs, run)
-	h.runs = append(slices.Delete(h.runs, i, i+1), run)
+func (j *journal) moveToEnd(run *Run) {
+	run.try = j.try
+	j.runs = slices.DeleteFunc(j.runs, func(other *Run) bool { return other == run })
+	j.runs = append(j.runs, run)
 }

@@ -2,7 +2,7 @@ package delivery
 
 import "slices"
 
-// This file judges the history of a delivery; see runs.go for the terms. The outer stages, mainly middleware.Attempts,
+// This file judges the journal of a delivery; see runs.go for the terms. The outer stages, mainly middleware.Attempts,
 // read the verdict to decide whether to ack, retry or store the message.
 
 // Outcome is the result of a delivery. An ack does not imply success: failed messages are also
@@ -58,7 +58,7 @@ type Verdict struct {
 // Package pipeline compares it with the error that they return, to detect a replaced or dropped interruption.
 type Calls struct {
 	Started   bool  // there was a call
-	LastErr   error // of the latest call; nil after a panic
+	LastErr   error // of the call that has failed last, unless another has begun since
 	Failed    bool  // a call has returned an error that counts as an attempt
 	Succeeded bool  // a call has succeeded
 	Paused    bool  // a pause has stopped the latest call for a part of the message
@@ -72,7 +72,7 @@ func (d *Delivery) Verdict() Verdict {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return judge(&d.history)
+	return judge(&d.journal)
 }
 
 // Outcome returns the outcome and cause of [Delivery.Verdict]. d may be nil.
@@ -81,11 +81,11 @@ func (d *Delivery) Outcome() (Outcome, error) {
 	return v.Outcome, v.Cause
 }
 
-// judge returns the verdict on h, which it does not change.
-func judge(h *history) Verdict {
-	v := Verdict{PassedOn: h.passedOnEarlier}
+// judge returns the verdict on j, which it does not change.
+func judge(j *journal) Verdict {
+	v := Verdict{PassedOn: j.passedOnEarlier}
 
-	for _, run := range h.runs {
+	for _, run := range j.runs {
 		switch run.state {
 		case runHandled, runSkipped:
 			v.SucceededInside = true
@@ -100,22 +100,19 @@ func judge(h *history) Verdict {
 			}
 		}
 	}
-	if h.hadRefusal {
+	if j.hadRefusal {
 		v.Doubt = DoubtRefused
 	}
 
-	v.Calls = judgeCalls(h.runsSince(h.enteredTry))
+	v.Calls = judgeCalls(j.runsSince(j.enteredTry), j.calls)
 
-	// A run that was stopped before the unit, as by a pause, says nothing about the message.
-	for _, run := range h.runsSince(h.try) {
-		if run.state != runBeforeUnit {
-			v.Outcome = run.state.outcome()
-			v.Cause = run.err
-			v.FailedInside = run.state == runFailed
-		}
+	if run := decidingRun(j.runsSince(j.try)); run != nil {
+		v.Outcome = run.state.outcome()
+		v.Cause = run.err
+		v.FailedInside = run.state == runFailed
 	}
 
-	if c := h.conclusion; c.outcome != Unknown {
+	if c := j.conclusion; c.outcome != Unknown {
 		v.Outcome = c.outcome
 		v.Cause = c.cause
 		v.FailedInside = v.FailedInside && c.outcome == Failed
@@ -124,14 +121,30 @@ func judge(h *history) Verdict {
 	return v
 }
 
-func judgeCalls(runs []*Run) (c Calls) {
+// decidingRun returns the latest of runs that says something about the message, or nil. One that was stopped before the
+// unit, as by a pause, does not.
+func decidingRun(runs []*Run) *Run {
+	for _, run := range slices.Backward(runs) {
+		if run.state != runBeforeUnit {
+			return run
+		}
+	}
+	return nil
+}
+
+// judgeCalls summarizes the calls among runs. begun is the number of the delivery's calls.
+func judgeCalls(runs []*Run, begun int) (c Calls) {
 	for i, run := range runs {
 		if run.call == noCall {
 			continue
 		}
 
 		c.Started = true
-		c.LastErr = run.received
+
+		// A later call supersedes an error. The success of a concurrent call does not.
+		if run.received != nil && run.callsAtEnd == begun {
+			c.LastErr = run.received
+		}
 
 		switch run.call {
 		case callSucceeded:

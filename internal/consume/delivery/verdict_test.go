@@ -30,7 +30,7 @@ func TestVerdict(t *testing.T) {
 				call := d.BeginCall(msg)
 				runUnit(d, nil)
 				d.EndCall(call, nil)
-				require.Len(t, d.history.runs, 1)
+				require.Len(t, d.journal.runs, 1)
 			},
 			Verdict{Outcome: Handled, SucceededInside: true, EverSucceeded: true, Calls: Calls{Started: true, Succeeded: true}},
 		},
@@ -42,15 +42,44 @@ func TestVerdict(t *testing.T) {
 			},
 			Verdict{Outcome: Duplicate, SucceededInside: true, EverSucceeded: true},
 		},
-		"the unit skips the copy of an acked message": {
+		"the unit skips a copy of the message": {
 			func(d *Delivery) {
-				acked := message.NewMessage("a", nil)
-				acked.Ack()
-				run := d.EnterUnit(acked)
-				d.RecordSkip(acked.Copy())
+				run := d.EnterUnit(msg)
+				d.RecordSkip(msg.Copy())
 				d.LeaveUnit(run, nil)
 			},
 			Verdict{Outcome: Duplicate, SucceededInside: true, EverSucceeded: true},
+		},
+		"an inner unit ignores the message": {
+			func(d *Delivery) {
+				outerUnit := d.EnterUnit(msg)
+				d.LeaveUnitIgnored(d.EnterUnit(msg))
+				d.LeaveUnit(outerUnit, nil)
+			},
+			Verdict{Outcome: Ignored},
+		},
+		"a run is handled after a skipped one": {
+			func(d *Delivery) {
+				d.RecordSkip(msg)
+				runUnit(d, nil)
+			},
+			Verdict{Outcome: Handled, SucceededInside: true, EverSucceeded: true},
+		},
+		"the commit fails after a skip": {
+			func(d *Delivery) {
+				run := d.EnterUnit(msg)
+				d.RecordSkip(msg)
+				d.LeaveUnit(run, declined)
+			},
+			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, EverSucceeded: true, PassedOn: true},
+		},
+		"a concurrent success keeps an error": {
+			func(d *Delivery) {
+				slow := d.BeginCall(otherPart)
+				stopCall(d, msg, inbox.ErrStore)
+				d.EndCall(slow, nil)
+			},
+			Verdict{Calls: Calls{Started: true, LastErr: inbox.ErrStore, Succeeded: true}},
 		},
 		"a middleware fails after a duplicate": {
 			func(d *Delivery) {
@@ -93,7 +122,7 @@ func TestVerdict(t *testing.T) {
 		"a run of an earlier try succeeds after a failure": {
 			func(d *Delivery) {
 				late := d.EnterUnit(msg)
-				d.BeginTry()
+				d.EnterMiddlewares()
 				runUnit(d, declined)
 				d.LeaveUnit(late, nil)
 			},
@@ -163,6 +192,21 @@ func TestVerdict(t *testing.T) {
 			require.Equal(t, test.want, d.Verdict())
 		})
 	}
+}
+
+func TestEndlessTriesRetainFewRuns(t *testing.T) {
+	d := new(Delivery)
+	msg := message.NewMessage("a", nil)
+	d.LeaveUnit(d.EnterUnit(msg), nil)
+	d.LeaveUnit(d.EnterUnit(msg), UncommittedError{Err: errors.New("aborted")})
+
+	for range 1000 {
+		d.LeaveUnit(d.EnterUnit(msg), inbox.ErrStore)
+		d.EnterMiddlewares()
+	}
+
+	require.Len(t, d.journal.runs, 3)
+	require.Equal(t, Verdict{EverSucceeded: true, PassedOn: true, Doubt: DoubtUncommitted}, d.Verdict())
 }
 
 // A message can lose its delivery, for example when a middleware replaces its context.
