@@ -2,6 +2,7 @@ package inboxstore
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 
@@ -225,7 +226,16 @@ func (s *sqlRetries) requireConflictUnerased(ctx context.Context, r *record) err
 // The message's own rows cannot serve as the lock, because a running handler holds them. The lock is a failure count
 // under a name that no consumer has.
 func lockConflictsOf(ctx context.Context, db *sqlrun.Runner, consumer, id string) error {
-	return lockAndDeleteFailureCount(ctx, db, rowformat.RetryQueue(consumer), id)
+	return lockAndDeleteFailureCount(ctx, db, conflictLockName(consumer), id)
+}
+
+// conflictLockName returns the name under which [lockConflictsOf] locks the IDs of a consumer. On MySQL, the name of a
+// failure count has at most [inbox.MaxID] bytes, so a consumer that leaves no room for the suffix is hashed.
+func conflictLockName(consumer string) string {
+	if len(consumer)+len(rowformat.RetrySuffix) > inbox.MaxID {
+		consumer = fmt.Sprintf("%x", sha256.Sum256([]byte(consumer)))
+	}
+	return rowformat.RetryQueue(consumer)
 }
 
 // lockAndDeleteFailureCount deletes a failure count, and makes its other writers wait until the transaction ends. A
