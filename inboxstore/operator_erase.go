@@ -56,8 +56,8 @@ const scanPageSize = 3000
 // If the caller is itself a handler, Erase can return ErrInFlight earlier, so that concurrent erasures
 // do not wait for each other.
 //
-// With [inbox.Erasure.FinishedOnly], such messages are spared instead. So is a finished message that
-// has the consumer and ID of a spared one, and so are the tenant's rate limits while any is spared.
+// With [inbox.Erasure.FinishedOnly], unfinished and dead messages are spared instead. So is a finished
+// message that has the consumer and ID of a spared one. The tenant's rate limits stay if any is spared.
 //
 // An erasure by tenant cannot find a message that has no tenant. If an unfinished or dead message may
 // still get one, Erase counts it in [inbox.EraseResult.Unattributed], erases the others, and returns
