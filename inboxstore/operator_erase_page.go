@@ -269,7 +269,7 @@ func (r *eraser) deleteFailureCounts(ctx context.Context, messages []plannedMess
 		if m.plan.locksFailureCount() {
 			counts = append(counts, m.ref())
 		}
-		counts = append(counts, messageRef{consumer: rowformat.RetryQueue(m.consumer), id: m.id})
+		counts = append(counts, messageRef{consumer: conflictLockName(m.consumer), id: m.id})
 	}
 
 	if _, err := r.execListed(ctx, "lock_failures", counts); err != nil {
