@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
 // Activity is the number of processed, failed and dead messages per minute or hour, which services record in a

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
 // This file draws the overview's bar charts of processed, failed and dead messages. It writes SVG path data, in

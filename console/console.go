@@ -16,7 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
 )
 
 // editForm holds the fields of the form that edits a dead message.

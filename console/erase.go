@@ -13,9 +13,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	erasing "github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	erasing "github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

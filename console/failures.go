@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

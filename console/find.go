@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 )
 
 // This file serves the Find page, which the search box in the page header opens. It first looks the text up as a

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

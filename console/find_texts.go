@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 )
 
 var (

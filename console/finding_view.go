@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // findingView is a result of Store.Find, as a page shows it. It has the facts of [inbox.Finding.String] in separate

@@ -1,6 +1,6 @@
 package console
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 // Do not change the Message texts. docs/reference/log-events.md documents them, and users match on
 // them.

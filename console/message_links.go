@@ -8,8 +8,8 @@ import (
 	"net/http"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 )
 
 // messageURL returns the relative URL of a stored message. A replay changes the message's number, so the URL also has

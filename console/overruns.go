@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
 // An overrun is a message whose handler is still running after HandleTimeout. Routers record them in a

@@ -11,9 +11,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file serves the requests that pause and resume a consumer or an outbox topic. The name of an outbox pause

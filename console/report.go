@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
 )
 
 // This file gathers the data of the overview, which summary.go also uses to find problems.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 )
 
 // timedOut reports whether a query failed because the deadline of ctx expired, which is usually Config.Timeout.

@@ -3,7 +3,7 @@ package console
 import (
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // withReusedWarning sets a warning on each action that may repeat the effect of another message for one of rows; see

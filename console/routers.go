@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
 // Each router periodically writes a heartbeat with its name and consumers. This file reads and caches the

@@ -6,7 +6,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/urllimit"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/urllimit"
 )
 
 // routes returns the console's routes, each with the permission that it requires. Static files

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // row is a message in a list, with what the templates show of it.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/rowsecurity"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

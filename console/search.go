@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 )
 
 // searcher is the search of payloads and metadata during one request, with the excerpts that the page shows. It is nil

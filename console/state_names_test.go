@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // This file builds the summary at the top of the overview: the list of what needs attention.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // parseTimeRange parses the parameters "from" and "to". Either may be empty.

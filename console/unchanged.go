@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // This file says why an action did not change a message, for example because it had been processed in the meantime.

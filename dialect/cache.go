@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 )
 
 // embeddedSQL lists the file systems that cannot change, so their statements are safe to cache.

@@ -9,8 +9,8 @@ import (
 	"net"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Class is the category of a database error. It determines how the library reacts, for example

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	sqlite3 "github.com/watermill-inbox/watermill-inbox/dialect/testdata/mattn/go-sqlite3"
 	ncruces "github.com/watermill-inbox/watermill-inbox/dialect/testdata/ncruces/go-sqlite3"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 )
 
 // Error has the name and the field of the driver's error, but belongs to another package.

@@ -4,8 +4,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // For the error numbers in this file, see

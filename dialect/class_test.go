@@ -20,7 +20,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

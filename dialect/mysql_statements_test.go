@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/sqlstep"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlstep"
 )
 
 // A JSON_TABLE has no index, and the server may parse it again for each outer row. On the inner side

@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/sqlstep"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlstep"
 )
 
 // Queries maps statement names to the SQL of one file, with the configured table names substituted.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/sqlstep"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlstep"
 )
 
 func mysql(files map[string]string) dialect.Dialect {

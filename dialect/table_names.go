@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 )
 
 // Names configures the names of the library's tables. A name may contain up to 40 lower-case

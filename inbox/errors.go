@@ -70,6 +70,6 @@ func Transient(err error) bool {
 }
 
 // applicationError marks an error that a handler or an application's middleware has returned. Package
-// internal/consume/pipeline wraps such errors in a type with this method. Without the mark, a handler that
+// internal/delivery/pipeline wraps such errors in a type with this method. Without the mark, a handler that
 // returned ErrInFlight from one of its own calls would be redelivered without ever using up an attempt.
 type applicationError interface{ CountsAsAttempt() }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file inserts the inbox rows of many messages with one statement, for batch handlers and shared transactions.

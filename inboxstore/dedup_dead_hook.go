@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // A dead hook must commit at most once for a message. It is therefore deduplicated like a consumer, by inbox

@@ -5,11 +5,11 @@ import (
 	"database/sql"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file reads the history of messages that a cqrs processor has ignored, and deletes their rows in a shared

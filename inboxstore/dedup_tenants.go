@@ -3,7 +3,7 @@ package inboxstore
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // This file finds out whether a consumer's idempotency keys have tenants. Only a message that dies in a middleware, with

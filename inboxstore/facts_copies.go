@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file finds the rows of inbox_stored that belong to a message ID, but are stored under a derived ID. Find,

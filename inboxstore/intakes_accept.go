@@ -11,13 +11,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -354,7 +354,7 @@ func (q intakeQueue) isRedelivery(msg *message.Message, predecessor *record) boo
 		return introspect.IsSavedRecord(position, predecessor.origin.KafkaValues)
 	}
 
-	return hasMetadata(predecessor.message, transport.StableMetadata(msg.Metadata))
+	return hasMetadata(predecessor.message, broker.StableMetadata(msg.Metadata))
 }
 
 // finishSkipped handles m, which the target has not accepted, with the result r. It stores a conflict as a dead letter,
@@ -481,7 +481,7 @@ func (q intakeQueue) storeOtherStep(ctx context.Context, m *intakeMessage) error
 // asOtherStep adapts the dead letter of msg, for which [intakeQueue.isOtherStep] is true. key is the key of msg.
 func (q intakeQueue) asOtherStep(letter conflictLetter, key inbox.Key, msg *message.Message) conflictLetter {
 	// Two such messages can differ only in their intakes or metadata, and must not share a row.
-	key.IdempotencyKey = fmt.Sprintf("%q %q %q", key.IdempotencyKey, q.opts.Intake.Consumer, transport.StableMetadata(msg.Metadata))
+	key.IdempotencyKey = fmt.Sprintf("%q %q %q", key.IdempotencyKey, q.opts.Intake.Consumer, broker.StableMetadata(msg.Metadata))
 	letter.dead.MessageID = ident.ReusedID(key)
 
 	// The original has the idempotency key, which would make the replay a duplicate.

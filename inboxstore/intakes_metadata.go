@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"go.opentelemetry.io/otel"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // This file compares the metadata of an intake's message with that of a stored message.
@@ -18,8 +18,8 @@ import (
 // hasSameMetadata reports whether two messages have the same metadata. It ignores the entries that
 // a redelivery, a dead-letter topic or the append has added.
 func hasSameMetadata(msg, stored *message.Message) bool {
-	newMetadata := transport.StableMetadata(msg.Metadata)
-	storedMetadata := transport.StableMetadata(stored.Metadata)
+	newMetadata := broker.StableMetadata(msg.Metadata)
+	storedMetadata := broker.StableMetadata(stored.Metadata)
 
 	// The append adds a correlation ID and a trace context if the message lacks them, so such an entry is compared
 	// only if msg has it. If either message has passed a dead-letter topic, these entries are never compared.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // An intake that changes a message's tenant stores it under a scoped idempotency key; see [rowformat.Intake.ScopedKey].

@@ -1,6 +1,6 @@
 package inboxstore
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 var (
 	logWebhookAcceptFailed = logline.Error{

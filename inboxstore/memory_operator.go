@@ -3,7 +3,7 @@ package inboxstore
 import (
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
 )
 
 // This file lists, replays, discards and edits the dead messages of a Memory. seq is a dead message's row number,

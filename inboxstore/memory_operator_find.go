@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

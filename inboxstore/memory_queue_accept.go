@@ -8,11 +8,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )

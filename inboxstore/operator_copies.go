@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // This file interprets the rows of one message for Cancel, Reschedule and Erase: which row represents it, which

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // The ID of a "reused-" or "ID#DIGEST" row contains a hash of the payload, from which a reader could confirm a guess. An

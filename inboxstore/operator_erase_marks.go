@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // inboxRowMarks collects what an erasure does to inbox rows, once their messages are finished. The lists can repeat a

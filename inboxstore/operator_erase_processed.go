@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // A processed message from a broker may have only its inbox row, whose digest is its only data. ForgetProcessed

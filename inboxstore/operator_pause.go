@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // Pause is the argument of [Store.Pause]. The alias is for programs in which a variable named

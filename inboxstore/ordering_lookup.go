@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // [sqlProtocol.Behind] checks whether a broker's message must wait behind a stored message with its ordering key. Concurrent

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // rejectOwnMessages returns an error if the handler of ctx accepts, for its own consumer, the ID or the idempotency key

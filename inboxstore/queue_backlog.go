@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )

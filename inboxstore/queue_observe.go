@@ -6,9 +6,9 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // maxOtherConsumers limits the number of observed consumers that have no handler in this process. Their

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

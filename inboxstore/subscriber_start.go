@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // A subscriber claims more messages than it has workers, so a claimed message can wait before it starts. During that

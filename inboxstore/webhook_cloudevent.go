@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 var errCloudEventBatch = errors.New("batches of CloudEvents are not supported; send one event per request")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // DefaultMaxBody is the default for [WebhookConfig.MaxBody], 1 MiB.

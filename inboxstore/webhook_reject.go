@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
 )
 
 // This file responds to the requests that a webhook rejects without storing anything, and logs them.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 )
 
 // A middleware can do work after the handler's commit, such as updating a search index. If that work fails, the message

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // holder keeps a delivery unacked while it waits, for example for its backoff or for an earlier message with its

@@ -8,7 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/bounded"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

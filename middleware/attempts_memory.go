@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/bounded"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 )
 
 // This file has the backoffs and counts that [Attempts] keeps in memory between the deliveries of a message.

@@ -3,7 +3,7 @@ package middleware
 import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 )
 
 // A tenant or idempotency key is provisional if it was computed before the application's middlewares, which may still

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // messageLocks lets concurrent deliveries of the same message, called copies, run one at a time under CountBeforeStart.

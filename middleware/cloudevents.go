@@ -5,7 +5,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // cloudEventPrefixes lists the header prefixes of CloudEvents attributes: "ce-" for HTTP and NATS, "ce_"

@@ -12,8 +12,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // DeadLetter returns a middleware that publishes a failed message to a dead-letter topic and acks
@@ -29,7 +29,7 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 
 	// On SQS and SNS, CheckAWS fails a dead letter that the service would reject.
 	keepError := func(err error) error { return err }
-	publisher = transport.CheckAWS(publisher, cfg.Logger, keepError)
+	publisher = broker.CheckAWS(publisher, cfg.Logger, keepError)
 
 	publisher = printableReasonPublisher{publisher}
 	publisher = recoveringPublisher{publisher}
@@ -124,7 +124,7 @@ type printableReasonPublisher struct{ message.Publisher }
 
 func (p printableReasonPublisher) Publish(topic string, messages ...*message.Message) error {
 	printable := func(r rune) rune {
-		if !transport.SQSAllows(r) {
+		if !broker.SQSAllows(r) {
 			return '?'
 		}
 		return r

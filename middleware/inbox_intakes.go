@@ -3,7 +3,7 @@ package middleware
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // newWriteWatch returns the watch for a run of the consumer's handler in the transaction of ctx. It returns nil if that

@@ -7,8 +7,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // Joinable wraps a subscriber so that it shuts down safely when [UnitOfWorkConfig.Joiner] is used
@@ -24,7 +24,7 @@ import (
 // need Joinable, because it already waits for handlers.
 func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
 	return &joinable{
-		Wrapper:   transport.Wrapper{Subscriber: subscriber},
+		Wrapper:   broker.Wrapper{Subscriber: subscriber},
 		timeout:   timeout,
 		closeOnce: sync.OnceValue(subscriber.Close),
 	}
@@ -32,7 +32,7 @@ func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subs
 
 // joinable is the subscriber that [Joinable] returns.
 type joinable struct {
-	transport.Wrapper
+	broker.Wrapper
 	timeout   time.Duration
 	closeOnce func() error
 
@@ -136,7 +136,7 @@ func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out 
 		if !awaitAckOrNack(delivered, msg, ctx.Done()) {
 			// The shutdown has begun while the handler is running, so the handler gets j.timeout to finish. Under
 			// package router, InterruptIn ends that wait earlier if the router itself stops waiting for handlers.
-			grace, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
+			grace, cancel := context.WithTimeout(broker.InterruptIn(ctx), j.timeout)
 			defer cancel()
 			return awaitAckOrNack(delivered, msg, grace.Done())
 		}

@@ -3,8 +3,8 @@ package middleware
 import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 )
 
 // stagesHandle gives package router the methods of [routerStages], through an [AttemptsConfig]. The alias keeps the

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 )
 
 // A message that a cqrs processor ignores must leave no inbox row; see attempts_ignored.go. A rollback would undo the

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
 )
 
 // This file inserts the messages that the handlers of a shared transaction return. If possible, the outbox buffers

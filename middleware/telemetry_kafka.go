@@ -5,15 +5,15 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 )
 
 // kafkaSettingsProvider is implemented by package router's object for a handler.
 type kafkaSettingsProvider interface {
-	KafkaSettings() transport.KafkaSettings
+	KafkaSettings() broker.KafkaSettings
 }
 
 // appendKafkaAttributes adds the span attributes for a delivery to a handler that consumes from Kafka. It omits those
@@ -31,7 +31,7 @@ func appendKafkaAttributes(attributes []attribute.KeyValue, d *delivery.Delivery
 	// There are two sources. Package kafka describes each message that it delivers, also without package router. The
 	// router knows the subscriber's settings, which also cover a retry from the inbox, and watermill-kafka.
 	delivered := delivery.BrokerInfoIn(d)
-	var settings transport.KafkaSettings
+	var settings broker.KafkaSettings
 	if h, ok := d.Handler.(kafkaSettingsProvider); ok {
 		settings = h.KafkaSettings()
 	}

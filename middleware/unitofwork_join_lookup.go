@@ -3,7 +3,7 @@ package middleware
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 )
 
 // txLookupContext is the context of a handler that can also get its transaction from its subscriber's package, as with

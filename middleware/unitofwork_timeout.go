@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // To excuse an error is to wrap it in [inbox.ErrInterrupted], so that it counts as no attempt. This file excuses the

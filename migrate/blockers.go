@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // These queries describe the sessions that block a migration, oldest first. They omit the sessions' statements, which

@@ -10,7 +10,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // This file reads from the migration files which tables and indexes each one creates, and looks for them in the

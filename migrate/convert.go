@@ -13,9 +13,9 @@ import (
 	"github.com/pressly/goose/v3/database"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // Migration 11 converts the tables from schema version 1 to 2. This file runs its statements instead of goose, in order

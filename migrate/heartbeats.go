@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // Routers and forwarders renew a row of inbox_schema_routers every 10 seconds, and leave it to expire when they stop.

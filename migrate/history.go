@@ -8,7 +8,7 @@ import (
 	"math"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // The migration tool goose records each applied migration in a history table. This file reads that table without

@@ -14,10 +14,10 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // Indexes are built outside goose, because a plain build on a large table blocks writes. buildMissingIndexes builds

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // This file finds out which indexes must be built or dropped. It reads the wanted indexes from the

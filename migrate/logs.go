@@ -1,6 +1,6 @@
 package migrate
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 // migrate.Up writes this line to slog's default logger. The fields "new_schema" and "existing_schema" name the two
 // schemas. Up fails instead if the new schema has the role's name, and the role can read the existing tables.

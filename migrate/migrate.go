@@ -15,11 +15,11 @@ import (
 	"github.com/pressly/goose/v3/lock"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 )
 
 // Up applies all pending migrations. If the dialect names a schema, that schema must already exist.

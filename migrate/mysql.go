@@ -13,8 +13,8 @@ import (
 	"github.com/pressly/goose/v3/database"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // mysqlProvider returns goose's provider for MySQL and MariaDB, where DDL is not transactional. The

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 )
 
 // Galera and multi-primary Group Replication accept writes on several nodes. MySQL's named lock (GET_LOCK) is not

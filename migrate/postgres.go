@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file supports index builds on PostgreSQL. CREATE INDEX CONCURRENTLY blocks no writes, but waits for open

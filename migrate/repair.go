@@ -11,7 +11,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // Two tables describe the others: inbox_schema holds the schema version, and goose's history lists the applied

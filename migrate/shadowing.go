@@ -9,7 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // checkHiddenTables fails if the first migration would accidentally hide the tables of a later schema in PostgreSQL's

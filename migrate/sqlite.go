@@ -4,7 +4,7 @@ import (
 	"context"
 	"database/sql"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
 )
 
 // On SQLite, building an index or dropping a large table needs temporary files. This file prepares the connections for

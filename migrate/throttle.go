@@ -9,8 +9,8 @@ import (
 	"regexp"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // The tables for throttling are opt-in, so they are not a numbered migration, and goose's history does not record

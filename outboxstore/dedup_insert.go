@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file contains the steps of Append, in the order in which they run. Append inserts all envelopes first. The

@@ -1,6 +1,6 @@
 package outboxstore
 
-import "github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+import "github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 
 // This file chooses the insert statement for a dialect, and builds its arguments. There are four variants. Payloads
 // travel as one binary argument or as hexadecimal text, and each form has a cheaper statement for a single row. The

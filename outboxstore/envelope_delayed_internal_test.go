@@ -7,7 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
 )
 
 func TestMessagesWithoutADelayCostNoAllocation(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // withInheritedTenants gives each envelope without a tenant the tenant of the incoming message that is being handled,

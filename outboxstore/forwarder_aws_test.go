@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	amazonsqs "github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/watermill-amazonsqs/sqs"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/watermill-aws/sns"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/watermill-aws/sqs"
+	amazonsqs "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-amazonsqs/sqs"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sns"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sqs"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"

@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 )
 
@@ -98,7 +98,7 @@ func (c *ForwarderConfig) setWorkerRange(publisher message.Publisher) (optional 
 	if c.Workers != 0 {
 		return 0
 	}
-	if transport.UsesDatabase(publisher) { // each call takes a connection that the application may need
+	if broker.UsesDatabase(publisher) { // each call takes a connection that the application may need
 		c.Workers = minDefaultWorkers
 		return 0
 	}

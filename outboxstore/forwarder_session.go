@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 

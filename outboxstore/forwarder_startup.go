@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // awaitStartup checks the database for a forwarder without a router, and starts its heartbeats. It returns an error if

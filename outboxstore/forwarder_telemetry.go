@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
 // mirrorCountersToActivity makes the metric counters of the forwarder also update the activity counts that

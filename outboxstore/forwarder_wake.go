@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/notify"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )

@@ -6,8 +6,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // checkPublisher logs the unsafe settings of publisher, which may be nil, and rejects those that are not accepted. It
@@ -26,7 +26,7 @@ func (c *ForwarderConfig) checkPublisher(publisher message.Publisher) error {
 	}
 	c.Logger = policy.Accepting(logline.EventNames(c.AcceptWarnings)).Attach(c.Logger)
 
-	for _, warning := range transport.PublisherWarnings(publisher) {
+	for _, warning := range broker.PublisherWarnings(publisher) {
 		warning.Log(c.Logger, watermill.LogFields{"publisher": "outbox"})
 	}
 	if inRouter {

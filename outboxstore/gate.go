@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file connects a [storage.Gate] to its queue. A gate applies the rate and concurrency limits of a throttled

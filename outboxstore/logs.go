@@ -1,6 +1,6 @@
 package outboxstore
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 // Lines about the broker. Package queue declares the lines that the forwarder shares with the inbox.
 var (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // Find returns the state of a message in the outbox. See [Store.Find].

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 )
 
 // This file contains the Memory methods for package inboxstore, whose in-memory store keeps each consumer's accepted

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

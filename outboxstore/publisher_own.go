@@ -3,7 +3,7 @@ package outboxstore
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // rejectOwnMessages returns an error if the handler of ctx sends the message that it is handling back to itself. Its

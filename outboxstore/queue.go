@@ -2,7 +2,7 @@ package outboxstore
 
 import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // sqlQueue claims due rows, and renews and ends their leases.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

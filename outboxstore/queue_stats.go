@@ -7,9 +7,9 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // StatsLimit is the number of rows at which [Store.Stats] stops counting, which keeps its cost

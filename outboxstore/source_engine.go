@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // engineSource lets an engine drive an outbox or an inbox queue. It implements [queue.Source], and only converts between

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // sqlTable describes the rows on which the components of a [Store] work: the outbox, or one queue of

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -33,7 +33,7 @@ type namedSubscriber struct {
 }
 
 func (c namedSubscriber) String() string             { return c.name }
-func (c namedSubscriber) Unwrap() message.Subscriber { return transport.NamedSubscriber(c.name) }
+func (c namedSubscriber) Unwrap() message.Subscriber { return broker.NamedSubscriber(c.name) }
 
 // The router detects the in-flight limit of a subscriber that is not wrapped in Configure or Parallel.
 func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {

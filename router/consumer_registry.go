@@ -11,8 +11,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

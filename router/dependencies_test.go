@@ -14,11 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	changed "github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/ThreeDotsLabs/watermill"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/ThreeDotsLabs/watermill/components/delay"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/go-sql-driver/mysql"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/lib/pq"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	changed "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/ThreeDotsLabs/watermill"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/ThreeDotsLabs/watermill/components/delay"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/lib/pq"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )

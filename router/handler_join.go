@@ -7,11 +7,11 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -121,7 +121,7 @@ func (s *subscription) reportUnreadableContextValues(msg *message.Message) {
 	// value of watermill-sql counts as a use of that transaction.
 	s.subscriberTx.TxTypeUnknown.Store(true)
 
-	line := transport.UnreadableWarning(cause,
+	line := broker.UnreadableWarning(cause,
 		"A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	line.Log(s.logger, s.logFields())
 	if err := line.Err(s.logger, s.logFields()); err != nil {

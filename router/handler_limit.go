@@ -10,7 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // This file makes a handler's stored messages count toward the concurrency that the application has
@@ -24,7 +24,7 @@ type inFlightSetting struct {
 
 // recordDefaultInFlight records that the subscriber's in-flight limit is a default. The application has not chosen
 // it, so concurrencyLimit does not apply it to stored messages. A call after Subscribe has returned is ignored. It
-// implements [transport.Handshake.OnDefaultInFlight].
+// implements [broker.Handshake.OnDefaultInFlight].
 func (s *subscription) recordDefaultInFlight() {
 	if !s.request.returned.Load() {
 		s.request.spec.inFlight.isDefault = true

@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -29,7 +29,7 @@ func TestB15_ChangedKeyStopsAHandlerThatCannotStoreTheMessage(t *testing.T) {
 				b := newBench(t)
 				queue := fake.NewQueue(1, 1)
 				ordersByOtherKey := fake.Wrap(queue, func(ctx context.Context, topic string) (<-chan *message.Message, error) {
-					transport.OfferKeyOrder(ctx)
+					broker.OfferKeyOrder(ctx)
 					ctx = delivery.WithBrokerInfo(ctx, delivery.BrokerInfo{IsOrderedByKey: true, OrderingKey: "other"})
 					return queue.Subscribe(test.change(ctx), topic)
 				})

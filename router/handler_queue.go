@@ -3,7 +3,7 @@ package router
 import (
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 )
 
 // warnOfSharedQueue reports that the handler consumes the watermill-amqp queue of another running handler, so that each
@@ -23,7 +23,7 @@ func (h *handler) warnOfSharedQueue() {
 		// Both handlers must accept the risk, because they subscribe in random order.
 		for _, affected := range []*handler{h, other} {
 			logger := affected.plan.spec.cfg.warningPolicy(h.warningPolicy).Attach(h.router.logger)
-			transport.LogQueueShared.Log(logger, affected.logFields().Add(watermill.LogFields{"queue": h.queue.Name}))
+			broker.LogQueueShared.Log(logger, affected.logFields().Add(watermill.LogFields{"queue": h.queue.Name}))
 		}
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 

@@ -6,10 +6,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
@@ -39,7 +39,7 @@ func (h *handler) OrderingKeyOf(msg *message.Message) string {
 	if d := delivery.FromContext(ctx); d != nil && d.Ordering.ApplicationKey != "" {
 		return d.Ordering.ApplicationKey
 	}
-	if p.ordering != transport.Ordered {
+	if p.ordering != broker.Ordered {
 		return ""
 	}
 

@@ -11,12 +11,12 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -123,7 +123,7 @@ func (p *plan) storesOutput() bool {
 // warnOfUnorderedOutput logs once if the outbox does not keep the order of the handler's returned messages.
 func (h *handler) warnOfUnorderedOutput(next message.HandlerFunc) message.HandlerFunc {
 	p := &h.plan
-	receivesInOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
+	receivesInOrder := p.ordering == broker.Ordered || p.transport.InFlight == 1
 
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
@@ -159,7 +159,7 @@ func (r *Router) warnOfOutputMiddlewares(p *plan, logger watermill.LoggerAdapter
 
 	names, err := introspect.CustomMiddlewares(embeddedRouter(r), p.spec.name, message.NewRouter)
 	if err != nil {
-		line := transport.UnreadableWarning(err, "A middleware may expect the handler's returned messages, which it does not receive.")
+		line := broker.UnreadableWarning(err, "A middleware may expect the handler's returned messages, which it does not receive.")
 		line.Log(logger, p.subjectFields())
 	}
 	if len(names) > 0 {

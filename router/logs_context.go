@@ -1,6 +1,6 @@
 package router
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 var logContextValues = logline.Info{
 	Event:   "subscriber_context_values",

@@ -1,6 +1,6 @@
 package router
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 // Startup fails if Citus distributes any table. Otherwise the warning is only logged, also under Strict.
 var logDatabaseUnsupported = logline.Risk{

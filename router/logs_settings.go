@@ -1,6 +1,6 @@
 package router
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 // The field "settings" lists the fields of SubscriberConfig, and "reason" says why they are unused.
 var logSettingsUnused = logline.Info{

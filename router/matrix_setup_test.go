@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -66,7 +66,7 @@ type partitionedBroker struct {
 }
 
 func (b *partitionedBroker) String() string             { return b.name }
-func (b *partitionedBroker) Unwrap() message.Subscriber { return transport.NamedSubscriber(b.name) }
+func (b *partitionedBroker) Unwrap() message.Subscriber { return broker.NamedSubscriber(b.name) }
 func (*partitionedBroker) Close() error                 { return nil }
 
 func (b *partitionedBroker) answers() string {

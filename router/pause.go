@@ -8,14 +8,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -162,7 +162,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	// partition in the message's context reveals Kafka even if a wrapper hides the subscriber's type.
 	_, partitioned := introspect.Partition(d.Context)
 	plan := pipeline.PausePlan{
-		HoldLimit:            cmp.Or(p.transport.HoldLimit, transport.ShortHoldLimit),
+		HoldLimit:            cmp.Or(p.transport.HoldLimit, broker.ShortHoldLimit),
 		BrokerRetainsMessage: partitioned || p.transport.KeepsBacklog(),
 	}
 
@@ -171,7 +171,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	joinsTransaction := p.spec.cfg.Joiner != nil
 	inboxCanRedeliver := p.receivesStored && p.hasInbox
 	if joinsTransaction {
-		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
+		plan.HoldLimit = min(plan.HoldLimit, broker.TransactionHoldLimit)
 	} else if !plan.BrokerRetainsMessage && inboxCanRedeliver {
 		// A subscriber can add context values that are lost when the message is stored. The handler could fail
 		// without them, so such a message is held instead.
@@ -180,7 +180,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	}
 
 	const unlimited = 0
-	suspension := transport.SuspensionIn(d.Context)
+	suspension := broker.SuspensionIn(d.Context)
 
 	switch {
 	case p.transport.Requeue != nil:
@@ -221,16 +221,16 @@ func (h *handler) storingKeepsOrder(msg *message.Message, ordering delivery.Orde
 		return true
 	case p.onBackoff == failHold: // ordering matters, and no key would keep later messages behind it
 		return false
-	case p.ordering == transport.Unknown:
+	case p.ordering == broker.Unknown:
 		// A wrapper hides the ordering. Either of these traits then indicates an unordered subscriber inside it.
 		return p.transport.IsSingleSequence || p.transport.Concurrent
 	default:
-		return p.ordering == transport.Unordered
+		return p.ordering == broker.Unordered
 	}
 }
 
 // offerSuspension returns a function with which a subscriber checks, without blocking, whether to stop
-// consuming for a pause. It implements [transport.Handshake.OnSuspension].
+// consuming for a pause. It implements [broker.Handshake.OnSuspension].
 //
 // It returns nil if the store has no pauses, or if Subscribe has already returned (request.returned). Message contexts
 // inherit the handshake, so such a late call comes from another subscription, which a handler has made with its

@@ -3,8 +3,8 @@ package router
 import (
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file checks at startup that the messages which a handler returns can reach their broker.
@@ -31,12 +31,12 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 	// The router may also publish to the topic to which the handler subscribes. If that route's AMQP publisher and
 	// the subscriber use different topologies, RabbitMQ can drop those messages without an error.
 	routes := cfg.routes()
-	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscriberLayers...)
+	differs, err := broker.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscriberLayers...)
 	if differs {
 		add(logTopologyDiffers, nil)
 	}
 	if err != nil {
-		add(transport.UnreadableWarning(err, "The publisher and the subscriber may use different topologies."), nil)
+		add(broker.UnreadableWarning(err, "The publisher and the subscriber may use different topologies."), nil)
 	}
 
 	if !p.hasOutbox {

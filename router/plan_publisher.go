@@ -6,10 +6,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -38,7 +38,7 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 
 	cfg.setDefaults(watermill.NopLogger{})
 	if s.subscriber == nil {
-		s.subscriber = transport.NamedSubscriber("custom.Subscriber")
+		s.subscriber = broker.NamedSubscriber("custom.Subscriber")
 	}
 
 	spec := handlerSpec{name: "billing", topic: s.topic, batch: s.batch}
@@ -74,13 +74,13 @@ func (r rabbit) DeadLetters(int) bool { return r.deadLetters }
 func decorated(s message.Subscriber) message.Subscriber { return struct{ message.Subscriber }{s} }
 
 var (
-	kafka        = transport.NamedSubscriber("kafka.Subscriber")
-	amqp         = transport.NamedSubscriber("amqp.Subscriber")
-	sqs          = transport.NamedSubscriber("sqs.Subscriber")
-	sqlPubSub    = transport.NamedSubscriber("sql.Subscriber")
-	googlePubSub = transport.NamedSubscriber("googlecloud.Subscriber")
-	goChannel    = transport.NamedSubscriber("gochannel.GoChannel")
-	fromInbox    = transport.NamedSubscriber("inboxstore.Subscriber")
+	kafka        = broker.NamedSubscriber("kafka.Subscriber")
+	amqp         = broker.NamedSubscriber("amqp.Subscriber")
+	sqs          = broker.NamedSubscriber("sqs.Subscriber")
+	sqlPubSub    = broker.NamedSubscriber("sql.Subscriber")
+	googlePubSub = broker.NamedSubscriber("googlecloud.Subscriber")
+	goChannel    = broker.NamedSubscriber("gochannel.GoChannel")
+	fromInbox    = broker.NamedSubscriber("inboxstore.Subscriber")
 )
 
 // B6, A22: this table specifies what happens to a broker's message when its handler fails.
@@ -147,12 +147,12 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		},
 		{
 			name:      "SNS",
-			setup:     setup{subscriber: transport.NamedSubscriber("sns.Subscriber")},
+			setup:     setup{subscriber: broker.NamedSubscriber("sns.Subscriber")},
 			onFailure: failStore, backoff: defaults, attempts: "7",
 		},
 		{
 			name:      "SNS FIFO",
-			setup:     setup{subscriber: transport.NamedSubscriber("sns.Subscriber"), topic: "orders.fifo"},
+			setup:     setup{subscriber: broker.NamedSubscriber("sns.Subscriber"), topic: "orders.fifo"},
 			onFailure: failStore, backoff: defaults, attempts: "7",
 			warning: "SubscriberConfig.Ordered",
 		},

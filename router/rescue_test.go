@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
@@ -18,11 +18,11 @@ import (
 type rescuingSubscriber struct {
 	out    chan *message.Message
 	ctx    context.Context
-	rescue *transport.Rescue
+	rescue *broker.Rescue
 }
 
 func (s *rescuingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	s.rescue = transport.OfferRescue(ctx)
+	s.rescue = broker.OfferRescue(ctx)
 	s.ctx = ctx
 	context.AfterFunc(ctx, func() { close(s.out) })
 	return s.out, nil

@@ -16,8 +16,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
@@ -210,7 +210,7 @@ func TestRouterStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 // decoding gives source a marshaler that removes angle brackets.
 func decoding(source fake.Subscriber) message.Subscriber {
 	return fake.BeforeSubscribe(source, func(ctx context.Context) {
-		transport.OfferDecoder(ctx, func(body []byte, _ string) (*message.Message, error) {
+		broker.OfferDecoder(ctx, func(body []byte, _ string) (*message.Message, error) {
 			return message.NewMessage("id", []byte(strings.Trim(string(body), "<>"))), nil
 		})
 	})

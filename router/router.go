@@ -11,10 +11,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/recurring"
 )
@@ -158,7 +158,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		return nil, err
 	}
 
-	for _, warning := range transport.PublisherWarnings(cfg.DeadLetter.Publisher) {
+	for _, warning := range broker.PublisherWarnings(cfg.DeadLetter.Publisher) {
 		warning.Log(logger, watermill.LogFields{"publisher": "dead-letter topic"})
 	}
 

@@ -6,11 +6,11 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // keyIndexCheck is the name of the dialect's check for the unique index on idempotency keys.

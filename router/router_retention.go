@@ -8,9 +8,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 )
 
 // Each router purges the inbox rows of all services that share the tables. This file keeps it from deleting what

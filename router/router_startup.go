@@ -14,13 +14,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
 )
 
 // This file has the two ends of the startup. checkSetup runs before any handler subscribes, and finishStartup after

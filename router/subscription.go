@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // This file has the life of one handler's subscription, from its first message to its shutdown. A rescue moves the
@@ -33,7 +33,7 @@ type subscription struct {
 	storedIn <-chan *message.Message // from the inbox; nil unless plan.receivesStored
 	out      chan *message.Message   // to Watermill, which runs the handler
 
-	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed by its EndScan.
+	// rescueDone is set if the subscriber has offered a [broker.Rescue], and is closed by its EndScan.
 	rescueDone      atomic.Pointer[chan struct{}]
 	canStore        bool          // the inbox can store and deliver the broker's messages
 	prepared        chan struct{} // closed once canStore is set
@@ -45,14 +45,14 @@ type subscription struct {
 	pausedBacklog delivery.Backlog // tracks the messages that a pause has left in the inbox; see updatePausedBacklog
 	partitionKeys map[int32]string // caches the ordering key of each partition
 
-	previousMessage         *message.Message         // the last message that detectConcurrency has seen
-	inFlight                []sentMessage            // can include settled messages
-	inFlightAfterCompaction int                      // the length of inFlight after its last compaction
-	sweepTimer              <-chan time.Time         // not nil while inFlight has messages; see sweepSettled
-	unsent                  []*message.Message       // received during shutdown, and impossible to requeue
-	position                uint64                   // the number of deliveries so far; see delivery.Route.Position
-	emptyMessages           transport.EmptyCounter   // counts messages without any content; see acceptEmptyMessage
-	resends                 transport.ResendDetector // recognizes a message that is sent again with its old ack deadline
+	previousMessage         *message.Message      // the last message that detectConcurrency has seen
+	inFlight                []sentMessage         // can include settled messages
+	inFlightAfterCompaction int                   // the length of inFlight after its last compaction
+	sweepTimer              <-chan time.Time      // not nil while inFlight has messages; see sweepSettled
+	unsent                  []*message.Message    // received during shutdown, and impossible to requeue
+	position                uint64                // the number of deliveries so far; see delivery.Route.Position
+	emptyMessages           broker.EmptyCounter   // counts messages without any content; see acceptEmptyMessage
+	resends                 broker.ResendDetector // recognizes a message that is sent again with its old ack deadline
 
 	contextValuesChecked bool // reportUnreadableContextValues has seen a message
 }
@@ -142,7 +142,7 @@ func (s *subscription) stopAndAwaitHandlers() (settledInTime bool) {
 
 // interruptContext returns the context that is canceled when the router stops waiting for running handlers. A
 // subscriber watches that context, so that it does not wait longer than the router. The method implements
-// [transport.Handshake.Interrupt].
+// [broker.Handshake.Interrupt].
 func (s *subscription) interruptContext() context.Context { return s.ctx }
 
 // releaseHandlerFunction removes the references to the function of a stopped handler. The subscription itself
@@ -257,7 +257,7 @@ func (s *subscription) setUpAtFirstMessage(msg *message.Message) bool {
 	ctx := msg.Context()
 	spec := s.request.spec
 	spec.name = message.HandlerNameFromCtx(ctx)
-	spec.subscriberLayers = []message.Subscriber{transport.HiddenSubscriber(message.SubscriberNameFromCtx(ctx))}
+	spec.subscriberLayers = []message.Subscriber{broker.HiddenSubscriber(message.SubscriberNameFromCtx(ctx))}
 
 	// The router's startup may have ended since Subscribe, and the handler then needs a separate policy.
 	s.warningPolicy = s.router.warningPolicyForNewHandler()

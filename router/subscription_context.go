@@ -8,9 +8,9 @@ import (
 	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/propagation"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // A subscriber or its wrapper can put values, such as a tenant, into a message's context. The inbox cannot store them,
@@ -55,7 +55,7 @@ func (s *subscription) hasOwnBaggage(msg *message.Message) bool {
 // messages with a key would then overtake a held message, and wait only for a stored one.
 func (p *plan) ordersKeysOnlyInInbox() bool {
 	t := &p.transport
-	deliversInOrder := p.ordering == transport.Ordered && (!t.Concurrent || t.OrdersMessageGroups)
+	deliversInOrder := p.ordering == broker.Ordered && (!t.Concurrent || t.OrdersMessageGroups)
 	return p.spec.cfg.OrderingKey != nil && p.storesKeyedFailures && !p.ordersByKey && !deliversInOrder
 }
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // This file passes one received message to the handler.
@@ -119,13 +119,13 @@ func (s *subscription) addBrokerSettings(p *delivery.Pipeline, msg *message.Mess
 	// A broker can redeliver a message that the inbox has already stored. Later messages with its key may have run
 	// since then, so AckIfStoredUnchanged keeps the handler from running the redelivery out of order.
 	p.AckIfStoredUnchanged = s.plan.ordersByKey &&
-		(transport.IsMarkedRedelivered(msg) || delivery.BrokerInfoIn(msg.Context()).MayHaveBeenAcked)
+		(broker.IsMarkedRedelivered(msg) || delivery.BrokerInfoIn(msg.Context()).MayHaveBeenAcked)
 
 	p.SkipsStored = !s.plan.receivesStored
 
 	// If a redelivered message is also the first retry of its key, it could run in place of that retry. AckIfStoredFirst
 	// acks it instead, so that the retry waits for its full backoff.
-	p.AckIfStoredFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
+	p.AckIfStoredFirst = s.plan.ordersByKey || s.plan.ordering == broker.Ordered
 
 	// A nack would discard the message, so the stages must know after which errors it is needed again.
 	if traits.CannotRequeue() {

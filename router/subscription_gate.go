@@ -8,9 +8,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // This file keeps a router whose startup fails from handling or losing a message. Most checks run while the handlers
@@ -42,7 +42,7 @@ func (s *subscription) predictOwnPlan() plan {
 	// bypassWatermillDecorator. inner becomes nil if that decorator cannot be read.
 	inner := s.subscriber
 	if !isConfigured(inner) {
-		inner, _ = transport.UnwrapTransformDecorator(inner)
+		inner, _ = broker.UnwrapTransformDecorator(inner)
 	}
 
 	// The router's wrappers normally report their settings during Subscribe. Read them from the wrappers instead, into
@@ -52,7 +52,7 @@ func (s *subscription) predictOwnPlan() plan {
 	return s.router.predictPlan(spec)
 }
 
-// describeHandler implements [transport.Handshake.Handler].
+// describeHandler implements [broker.Handshake.Handler].
 func (s *subscription) describeHandler() (consumer string, hasInbox bool) {
 	if s.request.returned.Load() {
 		return "", false

@@ -5,18 +5,18 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 )
 
 // An inbox subscriber is one that the application has created with inboxstore.NewSubscriber. This file passes the
 // router's settings to it. config_unused.go rejects the settings that cannot apply to it.
 
 // inheritInboxSettings fills the unset fields of an inbox subscriber's settings from the handler's and the router's. It
-// implements [transport.Handshake.OnInboxSettings].
+// implements [broker.Handshake.OnInboxSettings].
 //
 // It changes nothing once the router's Subscribe call has returned. A later call comes from subscribeStored, or from a
 // subscription that a handler has opened with its message's context.
-func (s *subscription) inheritInboxSettings(own transport.InboxSettings) (transport.InboxSettings, error) {
+func (s *subscription) inheritInboxSettings(own broker.InboxSettings) (broker.InboxSettings, error) {
 	if s.request.returned.Load() {
 		return own, nil
 	}
@@ -28,7 +28,7 @@ func (s *subscription) inheritInboxSettings(own transport.InboxSettings) (transp
 	}
 
 	accepted := s.router.cfg.Accepted
-	merged := transport.InboxSettings{
+	merged := broker.InboxSettings{
 		Consumer:      own.Consumer,
 		Workers:       cmp.Or(own.Workers, accepted.Workers),
 		Batch:         cmp.Or(own.Batch, accepted.Batch),
@@ -54,7 +54,7 @@ func (s *subscription) inheritInboxSettings(own transport.InboxSettings) (transp
 }
 
 // offerEnding tells an inbox subscriber when to stop claiming, and to begin its CloseTimeout. Like inheritInboxSettings,
-// it ignores a call after the router's Subscribe call has returned. It implements [transport.Handshake.Ending].
+// it ignores a call after the router's Subscribe call has returned. It implements [broker.Handshake.Ending].
 func (s *subscription) offerEnding() <-chan struct{} {
 	if s.request.returned.Load() {
 		return nil

@@ -8,10 +8,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // This file keeps messages in order if the application's OrderingKey function panics. The message's true key is
@@ -25,7 +25,7 @@ import (
 //
 // A subscriber can call callOrderingKey before the plan is resolved, so the topic and the function are arguments.
 func (h *handler) callOrderingKey(
-	msg *message.Message, topic string, orderingKey transport.KeyFunc,
+	msg *message.Message, topic string, orderingKey broker.KeyFunc,
 ) (key string, ok bool) {
 	defer func() {
 		if p := recover(); p != nil {

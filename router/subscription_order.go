@@ -7,10 +7,10 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // This file decides how a subscription keeps a broker's messages in order after one of them has failed.
@@ -57,7 +57,7 @@ func (s *subscription) orderingPlanFor(msg *message.Message) delivery.OrderingPl
 	return ordering
 }
 
-// recordOrderingPlan is orderingPlanFor for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka does.
+// recordOrderingPlan is orderingPlanFor for a subscriber that has called [broker.OfferRecordOrder], as that of package kafka does.
 // It logs once if the message's context keeps a failed message from being stored.
 func (s *subscription) recordOrderingPlan(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
@@ -148,8 +148,8 @@ func (p *plan) topicKey(ordered delivery.OrderingPlan) string {
 }
 
 // inboxPlan returns the handler's settings that the subscriber of its stored messages must obey. It
-// implements [transport.Handshake.InboxPlan].
-func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
+// implements [broker.Handshake.InboxPlan].
+func (s *subscription) inboxPlan() (plan broker.InboxPlan) {
 	// The plan must not be read before planResolved is set.
 	if !s.planResolved.Load() {
 		return plan
@@ -202,7 +202,7 @@ func (s *subscription) updatePausedBacklog(msg *message.Message) *delivery.Backl
 // A blocked message is one that was stored behind an earlier message with its key. Delaying its ack slows the
 // subscriber down, so that the broker's whole backlog does not move into the database.
 func (p *plan) ackDelay() time.Duration {
-	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHoldLimit), transport.ShortHoldLimit)
+	return min(cmp.Or(p.transport.HoldLimit, broker.ShortHoldLimit), broker.ShortHoldLimit)
 }
 
 // sequentialOrderingPlan returns the settings with which a failed message from the broker is stored in the retry
@@ -215,7 +215,7 @@ func (p *plan) ackDelay() time.Duration {
 func (s *subscription) sequentialOrderingPlan(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 
-	// If the subscriber has offered a [transport.Rescue], the router stores the messages that are near the broker's
+	// If the subscriber has offered a [broker.Rescue], the router stores the messages that are near the broker's
 	// delivery limit. Later messages must then wait behind them, so the subscription needs a key even where failed
 	// messages stay unacked.
 	offersRescue := s.rescueDone.Load() != nil
@@ -293,11 +293,11 @@ func (s *subscription) limitToAckDeadline(msg *message.Message) {
 }
 
 // offerKeyOrder gives a subscriber the function by which it orders its deliveries, or nil if the
-// handler has no OrderingKey. It implements [transport.Handshake.OnKeyOrder].
+// handler has no OrderingKey. It implements [broker.Handshake.OnKeyOrder].
 //
 // It also counts the call in keyOrderedSubscriptions, from which handler.setUp learns whether exactly one subscription
 // orders by key.
-func (s *subscription) offerKeyOrder() transport.KeyFunc {
+func (s *subscription) offerKeyOrder() broker.KeyFunc {
 	if !s.hasOrderingKey() {
 		return nil
 	}
@@ -313,20 +313,20 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 		if key, ok := s.callOrderingKey(msg, topic, orderingKey); ok {
 			return key
 		}
-		return transport.UnknownKey
+		return broker.UnknownKey
 	}
 }
 
 // hasOrderingKey tells a subscriber whether the handler has an OrderingKey. Unlike offerKeyOrder, it does not
 // record that the subscriber orders by that key. It returns false once the router's Subscribe call has returned. It
-// implements [transport.Handshake.OnHasOrderingKey].
+// implements [broker.Handshake.OnHasOrderingKey].
 func (s *subscription) hasOrderingKey() bool {
 	return !s.request.returned.Load() && s.request.spec.cfg.OrderingKey != nil
 }
 
 // offerRecordOrder records that the subscriber reads a partitioned log, and tells it how to identify and order the
-// records. source names the topic and the consumer group. It implements [transport.Handshake.OnRecordOrder].
-func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRules) {
+// records. source names the topic and the consumer group. It implements [broker.Handshake.OnRecordOrder].
+func (s *subscription) offerRecordOrder(source string) (rules broker.RecordRules) {
 	// A handler can call Subscribe with its message's context, which still leads here. That call must not change the
 	// handler's settings.
 	if s.request.returned.Load() {
@@ -354,7 +354,7 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 
 		// A message without a usable key gets that of its partition if the partition must stay in order. Otherwise a
 		// panic falls back to the record's key, and an empty key stays empty.
-		panicked := key == transport.UnknownKey
+		panicked := key == broker.UnknownKey
 		switch {
 		case byPartition && (key == "" || panicked):
 			return rowformat.PartitionKey(topic, record.Partition)

@@ -8,8 +8,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 )
 
 // This file protects the messages of a subscriber that cannot requeue, such as watermill-amqp with
@@ -19,9 +19,9 @@ import (
 //
 // Three conditions describe such a subscriber:
 //
-//   - transport.CannotRequeue(): a nack can remove a message from its queue, and there is no Requeue method to use
+//   - broker.CannotRequeue(): a nack can remove a message from its queue, and there is no Requeue method to use
 //     instead. The router then holds or stores messages.
-//   - transport.Disconnect != nil: the router can close the subscriber's connection. Only watermill-amqp has this.
+//   - broker.Disconnect != nil: the router can close the subscriber's connection. Only watermill-amqp has this.
 //   - plan.requeuesByDisconnect(): the router can close the connection, and there is no Requeue method to prefer.
 
 // expectsRedelivery reports whether the router relies on the broker to deliver a message again after err. That is so
@@ -47,7 +47,7 @@ func (h *handler) localRedelivery() pipeline.RerunPolicy {
 }
 
 // cannotRequeue reports whether every nack can remove a message from its queue. It implements
-// [transport.Handshake.CannotRequeue]. The subscriber from [Parallel] asks during its Subscribe call, to decide whether
+// [broker.Handshake.CannotRequeue]. The subscriber from [Parallel] asks during its Subscribe call, to decide whether
 // it may nack its last messages. It cannot see the properties that outer wrappers and Configure declare.
 //
 // Once the router's Subscribe call has returned, the result is false. Message contexts inherit the handshake, so a

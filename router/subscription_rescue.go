@@ -8,13 +8,13 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // When a process crashes, each of its prefetched messages moves closer to the broker's delivery
 // limit. At startup, a subscriber therefore moves the messages that are near that limit into the
-// inbox, which is called a rescue; see [transport.Rescue]. The router delays the handlers until all
+// inbox, which is called a rescue; see [broker.Rescue]. The router delays the handlers until all
 // subscribers have done so, and completes the rescue at shutdown.
 
 // rescueTimeout limits how long startup waits for subscribers to move messages near the delivery
@@ -22,12 +22,12 @@ import (
 const rescueTimeout = 30 * time.Second
 
 // offerRescue registers a subscriber's rescue, so that the handlers wait for it. It implements
-// [transport.Handshake.OnRescue].
+// [broker.Handshake.OnRescue].
 //
 // The result tells the subscriber whether the inbox can store its messages: Planned is an immediate prediction, and
 // CanStore waits for the final answer. The subscriber calls EndScan when it has finished, which closes s.rescueDone.
 // offerRescue returns nil once the router's Subscribe call has returned.
-func (s *subscription) offerRescue() *transport.Rescue {
+func (s *subscription) offerRescue() *broker.Rescue {
 	if s.request.returned.Load() {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 		}
 	}
 
-	return &transport.Rescue{
+	return &broker.Rescue{
 		Planned:  s.predictCanStore(),
 		CanStore: awaitCanStore,
 		EndScan:  sync.OnceFunc(func() { close(done) }),
@@ -135,7 +135,7 @@ func (s *subscription) awaitSubscriptionsAndRescues() {
 }
 
 // mayRescue reports whether any subscriber may move messages near the delivery limit into the
-// inbox. That is so if one has called [transport.OfferRescue], or if a registered handler's
+// inbox. That is so if one has called [broker.OfferRescue], or if a registered handler's
 // subscriber is of a kind that may still call it.
 func (r *Router) mayRescue() bool {
 	r.mu.Lock()

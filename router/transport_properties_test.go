@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/application/kafka"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/application/nats"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/kafka"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/nats"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"

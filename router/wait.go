@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file has helpers for channels that signal an event by being closed.

@@ -3,7 +3,7 @@ package router
 import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file keeps the handlers' publishers open until the router shuts down.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Watermill does not tell a subscriber decorator which handler it is applied to. This file discovers the
@@ -21,13 +21,13 @@ import (
 // settings directly. Instead, the wrapper's Subscribe method copies them into the subscribeRequest
 // that the router puts in the context.
 type configuredSubscriber struct {
-	transport.Wrapper
+	broker.Wrapper
 	addSettings func(*handlerSpec)
 }
 
 // withSettings wraps s, so that addSettings adds settings to the handler's spec when the router subscribes.
 func withSettings(s message.Subscriber, addSettings func(*handlerSpec)) *configuredSubscriber {
-	return &configuredSubscriber{Wrapper: transport.Wrapper{Subscriber: s}, addSettings: addSettings}
+	return &configuredSubscriber{Wrapper: broker.Wrapper{Subscriber: s}, addSettings: addSettings}
 }
 
 // isConfigured reports whether s itself is a [configuredSubscriber], the wrapper that carries a handler's settings.
@@ -115,7 +115,7 @@ func (s handlerSpec) subscriber() message.Subscriber {
 func bypassWatermillDecorator(
 	decorated message.Subscriber,
 ) (_ message.Subscriber, addHandlerValues func(*message.Message)) {
-	inner, transform := transport.UnwrapTransformDecorator(decorated)
+	inner, transform := broker.UnwrapTransformDecorator(decorated)
 	if inner == nil || transform == nil {
 		return decorated, func(*message.Message) {}
 	}

@@ -3,7 +3,7 @@ package uow
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 )
 
 // This file lets the stores' publishers report a lost context, and take part in a dry run. A context is lost if code

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
 )
 
 // Thresholds for IdleWarning. It warns if the pool's idle limit closes more than maxClosedPerSecond

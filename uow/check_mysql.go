@@ -7,10 +7,10 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 )
 
 // This file has the startup checks for MySQL and MariaDB.

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/rowsecurity"
 )
 
 // RowSecurity finds the library's tables on which row-level security restricts the role. If any names are given, it

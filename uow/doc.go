@@ -42,5 +42,5 @@ package uow
 //   - savepoint.go, join.go and lend.go run code in a transaction that is already open. hooks.go runs code after it.
 //   - driver.go declares what a driver adapter provides. sql*.go and prepared*.go are the adapter for database/sql.
 //   - search_path.go (PostgreSQL) and steps.go (MySQL) adapt the statements of the stores.
-//   - ambient*.go, session.go and lost_context.go connect transactions to package internal/conn/ambient.
+//   - ambient*.go, session.go and lost_context.go connect transactions to package internal/db/ambient.
 //   - check_*.go has the startup checks and warnings.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 )
 
 // DryRun logs the calls of a handler or Do callback that [Ambient] would change, each with a

@@ -3,7 +3,7 @@ package uow
 import (
 	"database/sql"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 )
 
 // gateOf returns the gate that limits the handler transactions on b's pool. The limit leaves connections free for

@@ -3,8 +3,8 @@ package uow
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file has the callbacks that run when a transaction ends.

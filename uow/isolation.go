@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 )
 
 // checkIsolation rejects a nested transaction that asks for a stricter level than t has. A savepoint cannot change the

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 )
 
 // Join calls fn in a savepoint of a transaction that the caller owns. If fn fails or panics, or ctx

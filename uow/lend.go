@@ -6,8 +6,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 )
 
 // This file supports shared transactions, in which the handlers of several messages run one after another. Each handler

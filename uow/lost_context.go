@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file detects calls that run inside a handler or Do callback, but were not given its context.

@@ -7,7 +7,7 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // NewMemory returns a unit of work without a database, for unit tests of handlers that use the

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/notify"
 )
 
 // WithNotifications returns a unit of work on the same database that sends and receives

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // overflowPool is one connection outside the pool, on which leases are renewed while the pool is full. A renewal that

@@ -3,7 +3,7 @@ package uow
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
 )
 
 // pingSQL pings the database through the pool db, or over a temporary connection if ctx comes from [health.BypassPool].

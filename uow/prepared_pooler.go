@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file tests whether prepared statements are safe behind a connection pooler. One run of that test is called a

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 )
 
 // scanStoreRow runs a query without arguments in the transaction of ctx, and scans its first row as scanFirstRow does.

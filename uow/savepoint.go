@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 )
 
 // This file runs the callback of a nested Do or a Join in a savepoint. If the pool has an ambient database, several

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // pqBackends records the lib/pq connections that the library has used, so that CloseEnded can free those that are

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file compensates for the differences that [introspect.Driver] describes.

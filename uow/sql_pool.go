@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
 )
 
 // watchedPool is a database/sql pool of a network database. It checks connections out explicitly, so that

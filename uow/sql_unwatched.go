@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file limits the calls that package halfopen cannot watch. A watch closes a connection that has stopped

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ctxlink"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ctxlink"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // watchedConn is a checked-out database/sql connection. Its watch closes the socket if the connection becomes half

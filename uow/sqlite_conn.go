@@ -5,7 +5,7 @@ import (
 	"database/sql"
 	"errors"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 )
 
 // Some failures make SQLite roll back the whole transaction, such as an interrupted write or RAISE(ROLLBACK) in a

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // The library cannot see the statements that the application runs on the result of [Tx]. This file uses SQLite's hooks

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/sqlstep"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlstep"
 )
 
 // This file runs the stores' statements on MySQL and MariaDB, where one of them can consist of several

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 )
 
 // tx is the state of a transaction that a context carries.

@@ -8,10 +8,10 @@ import (
 	"weak"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/notify"
 )
 
 // UnitOfWork runs functions in transactions on one database. Each store is created with a

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 func TestF8_RepublishWarnsAboutUnprocessedMessages(t *testing.T) {

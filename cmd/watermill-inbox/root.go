@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/messages"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/migration"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 )
 
@@ -159,7 +159,7 @@ func explainFlagError(_ *cobra.Command, err error) error {
 	}
 
 	flag := invalid.GetFlag()
-	source := fmt.Sprintf("--%s %q", flag.Name, output.Clean(invalid.GetValue(), output.MaxQuoted))
+	source := fmt.Sprintf("--%s %q", flag.Name, render.Clean(invalid.GetValue(), render.MaxQuoted))
 	return config.InvalidValue(source, flag, err)
 }
 

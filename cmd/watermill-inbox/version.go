@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // versionJSON is the output of version. Fields that the build did not record are omitted.
@@ -50,23 +50,23 @@ compile. To build both from one commit, run "go install ./cmd/watermill-inbox" i
 func printVersion(app *cli.App) error {
 	v := currentVersion()
 	return app.Print(v, func(w io.Writer) {
-		output.Field(w, "version", v.Version)
-		output.Field(w, "library", v.Library)
+		render.Field(w, "version", v.Version)
+		render.Field(w, "library", v.Library)
 
 		if v.Modified {
 			v.Commit += " (with uncommitted changes)"
 		}
 
-		output.Field(w, "commit", v.Commit)
-		output.Field(w, "go", v.Go+" "+v.Platform)
-		output.Field(w, "required schema", fmt.Sprintf("version %d", v.Tables))
+		render.Field(w, "commit", v.Commit)
+		render.Field(w, "go", v.Go+" "+v.Platform)
+		render.Field(w, "required schema", fmt.Sprintf("version %d", v.Tables))
 
 		var newest []string
 		for _, d := range dialects {
 			newest = append(newest, fmt.Sprintf("%d on %s", v.Migrations[d.Name], d.Name))
 		}
 
-		output.Field(w, "latest migration", strings.Join(newest, ", "))
+		render.Field(w, "latest migration", strings.Join(newest, ", "))
 	})
 }
 

@@ -150,7 +150,7 @@ FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
 -- part: earliest
 (SELECT due_at FROM {table} FORCE INDEX ({table}_time) WHERE {of_queue 2} state = '{waiting}' ORDER BY due_at LIMIT 1)
 
--- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
+-- The SQL fragments below depend on the queue names and metadata that package internal/storage/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
 -- main queue, or that name plus a fixed suffix for its retry queue.
 

@@ -1,7 +1,7 @@
 -- SQL fragments ("parts") that several statements for PostgreSQL share. A statement includes a part
 -- with {NAME} or {NAME TEXT}. TEXT replaces {1} in the part. See Dialect.Queries.
 
--- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
+-- The SQL fragments below depend on the queue names and metadata that package internal/storage/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
 -- main queue, or that name plus a fixed suffix for its retry queue.
 

@@ -5,7 +5,7 @@
 -- part: now
 CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 
--- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
+-- The SQL fragments below depend on the queue names and metadata that package internal/storage/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
 -- main queue, or that name plus a fixed suffix for its retry queue.
 

@@ -38,7 +38,7 @@ unlikely({1}.seq = {1}.seq) AND {1}.seq
 FROM {elements ?1} AS g
 WHERE {seq o} = g.value ->> 'seq' AND o.lease_token = g.value ->> 'lease_token' AND o.state = 'leased'
 
--- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
+-- The SQL fragments below depend on the queue names and metadata that package internal/storage/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
 -- main queue, or that name plus a fixed suffix for its retry queue.
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 )
 
 // This file runs an erasure for an operator: a dry run, whose report the operator confirms, and then the erasure.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 )
 
 // This file decides what a dry run, a confirmation and a result of an erasure say. A method that returns a text returns

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
 )
 
 // This file defines the lists that are read in steps of limited cost. The arguments of a list's scan are the values of

@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

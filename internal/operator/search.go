@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 )
 
 // A search filters a list by payload or metadata. It has no index, so [Box.Scan] lists rows in steps, and the search

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

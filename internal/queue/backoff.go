@@ -7,8 +7,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // failureStreak counts consecutive failures of one database operation.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file passes leased rows to the destination, and turns each result into an update of the table. The updates are

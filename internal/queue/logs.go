@@ -7,7 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // These lines are written for the outbox. [Telemetry.adaptLogLine] adapts them to an inbox queue.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file renews the engine's leases, so that no other engine claims a row that is queued,

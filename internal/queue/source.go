@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // A Source is a table of messages from which an engine leases rows.

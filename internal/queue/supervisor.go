@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file is the engine's side of a destination that can fail as a whole, or for some topics: the questions that the

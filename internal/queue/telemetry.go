@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 )
 
 // Names holds the names of a queue in logs, metrics and spans.

@@ -5,9 +5,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file wakes an idle engine when rows may have become due: after a commit in this process,

@@ -10,7 +10,7 @@ import (
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker/amqpurl"
 )
 
 // This file parses Connection.AmqpURI, which can list several nodes of a cluster. It also keeps the passwords in

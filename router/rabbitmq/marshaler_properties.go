@@ -8,7 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -69,7 +69,7 @@ var historyHeaders = map[string]bool{
 	"x-last-death-exchange":  true,
 	"x-last-death-queue":     true,
 	"x-last-death-reason":    true,
-	transport.RedeliveredKey: true,
+	broker.RedeliveredKey:    true,
 }
 
 // routingHeaders are the headers that RabbitMQ interprets as additional routing keys.

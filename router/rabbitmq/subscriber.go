@@ -9,9 +9,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // Subscriber consumes messages from RabbitMQ queues. It connects on first use. If the connection,
@@ -65,9 +65,9 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 		consumerStates:   map[*subscription]pingState{},
 	}
 
-	s.inheritedProperties = transport.Inherit(s.TransportProperties(""))
+	s.inheritedProperties = broker.Inherit(s.TransportProperties(""))
 	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
-		s.inheritedProperties = transport.WithoutExchange(s.inheritedProperties)
+		s.inheritedProperties = broker.WithoutExchange(s.inheritedProperties)
 	}
 
 	return s, nil
@@ -76,7 +76,7 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 // inheritedProperties holds the subscriber's transport properties. The router reads them through an application's
 // wrapper that embeds the subscriber, to tell the properties that the wrapper states from those that it only inherits.
 // It is an alias, so that the field that Subscriber embeds is not exported.
-type inheritedProperties = transport.Inherited
+type inheritedProperties = broker.Inherited
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
 
@@ -120,9 +120,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 
 	// The policy is the router's rule for warnings about the setup, and is nil without a router. It records the
 	// warnings that are logged through q.riskLogger.
-	policy := transport.PolicyIn(ctx)
+	policy := broker.PolicyIn(ctx)
 	q.riskLogger = policy.Attach(s.logger)
-	handler := transport.HandlerIn(ctx)
+	handler := broker.HandlerIn(ctx)
 	q.warnOfSharedQueue(policy, handler)
 	q.warnOfSettings(handler)
 

@@ -12,9 +12,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // This file receives messages from the broker and delivers them to the handler. subscriber_settle.go reports the
@@ -387,7 +387,7 @@ func (c *consumer) dispatch(d amqp.Delivery) (keepReceiving bool) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	unkeyed := &unkeyedDelivery{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
 	rescue := c.decideRescue(d)
-	transport.MarkRedelivered(msg, d.Redelivered)
+	broker.MarkRedelivered(msg, d.Redelivered)
 	msg.SetContext(unkeyed.initContext(ctx, delivery.BrokerInfo{Unreadable: unreadable, NearDeliveryLimit: rescue}))
 
 	// Track the tag before the message is sent, so that the combined ack of later messages cannot cover it.

@@ -8,9 +8,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // If the handler has ordering keys and the in-flight limit is above 1, a subscription delivers
@@ -78,7 +78,7 @@ func (c *consumer) markInactive(k *keyedMessage) {
 // behind them. For any other message, enqueueByKey blocks until the pending rescues have ended, and stops the key
 // queues if the channel was lost meanwhile.
 func (c *consumer) enqueueByKey(d amqp.Delivery, msg *message.Message, unreadable *delivery.Unreadable) {
-	transport.MarkRedelivered(msg, d.Redelivered)
+	broker.MarkRedelivered(msg, d.Redelivered)
 	k := &keyedMessage{
 		template:            msg,
 		tag:                 d.DeliveryTag,
@@ -283,7 +283,7 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 
 	if k.wasNacked { // the router then keeps the message out of shared transactions
 		const redelivered = true
-		transport.MarkRedelivered(msg, redelivered)
+		broker.MarkRedelivered(msg, redelivered)
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
 

@@ -11,8 +11,8 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // subscription consumes one queue for one call of Subscribe. It starts a new [consumer] whenever its
@@ -26,11 +26,11 @@ type subscription struct {
 	ctx          context.Context       // parent of the message contexts; canceled when the subscription ends
 	cancel       context.CancelFunc
 
-	suspension *transport.Suspension   // active while an operator has paused the handler
+	suspension *broker.Suspension      // active while an operator has paused the handler
 	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy for warnings
 
-	keyOf          transport.KeyFunc  // nil unless the subscription orders by key
-	keyQueues      transport.KeyLocks // one queue per key; outlives a consumer, as its running handlers do
+	keyOf          broker.KeyFunc  // nil unless the subscription orders by key
+	keyQueues      broker.KeyLocks // one queue per key; outlives a consumer, as its running handlers do
 	formerConsumer formerConsumerCheck
 
 	mustCheckCompetitors bool // the handler has ordering keys, and warnOfCompetingConsumers has not run yet
@@ -41,7 +41,7 @@ type subscription struct {
 
 	// A rescue is a message that the router stores in the inbox, because it is near the queue's
 	// delivery limit. The first consumer scans the head of the queue for such messages.
-	rescuer        *transport.Rescue  // nil without a router
+	rescuer        *broker.Rescue     // nil without a router
 	pendingRescues []*message.Message // delivered for a rescue; can include acked and nacked messages
 	scanDone       bool               // the first consumer's scan has ended
 }
@@ -63,20 +63,20 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 	//   - OfferSuspension lets q.suspension report pauses. The message contexts must derive from its result.
 	//   - OfferRescue makes the router delay its handlers until endScan is called, so every path must call that.
 	//   - OfferKeyOrder returns the handler's key function, if it has one.
-	q.routerStoresUnreadable = transport.OfferDecoder(ctx, s.unmarshalFromOriginal)
-	q.suspension = &transport.Suspension{RetainsBacklog: s.cfg.queueRetainsBacklog(), Requeue: s.GiveBack}
-	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	q.rescuer = transport.OfferRescue(ctx)
-	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)
+	q.routerStoresUnreadable = broker.OfferDecoder(ctx, s.unmarshalFromOriginal)
+	q.suspension = &broker.Suspension{RetainsBacklog: s.cfg.queueRetainsBacklog(), Requeue: s.GiveBack}
+	q.ctx, q.cancel = context.WithCancel(broker.OfferSuspension(ctx, q.suspension))
+	q.rescuer = broker.OfferRescue(ctx)
+	q.mustCheckCompetitors = broker.HasOrderingKey(ctx)
 
 	// The router makes messages from the inbox share the in-flight limit only if the application has chosen that limit.
 	if !s.hasExplicitLimit {
-		transport.ReportDefaultInFlight(ctx)
+		broker.ReportDefaultInFlight(ctx)
 	}
 
 	// A subscription with a single slot keeps the order of all messages, so it needs no keys.
 	if !q.deliversOneAtATime() {
-		q.keyOf = transport.OfferKeyOrder(ctx)
+		q.keyOf = broker.OfferKeyOrder(ctx)
 	}
 
 	return q

@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // An operator can pause a handler. Meanwhile, its subscription has a channel but no AMQP

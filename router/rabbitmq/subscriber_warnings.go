@@ -9,9 +9,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker/amqpurl"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // This file warns of setups that can lose or reorder messages, or divide them among handlers.
@@ -45,7 +45,7 @@ var queueUsers = struct {
 // queueUser describes a subscription for warnOfSharedQueue.
 type queueUser struct {
 	queue   queueID
-	handler transport.Handler
+	handler broker.Handler
 	policy  *logline.Policy
 	logger  watermill.LoggerAdapter
 	fields  watermill.LogFields
@@ -92,7 +92,7 @@ func (u queueUser) takesMessagesOf(other queueUser) bool {
 //
 // policy holds the handler's rules for warnings, and is nil without a router. A handler can accept the warning, which
 // suppresses it.
-func (q *subscription) warnOfSharedQueue(policy *logline.Policy, handler transport.Handler) {
+func (q *subscription) warnOfSharedQueue(policy *logline.Policy, handler broker.Handler) {
 	own := queueUser{
 		queue:   queueIDOf(q.subscriber.cfg.Connection.AmqpURI, q.queue),
 		handler: handler,
@@ -108,12 +108,12 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy, handler transpo
 	}
 
 	losesMessages := slices.ContainsFunc(others, own.takesMessagesOf)
-	transport.LogQueueShared.OrCaution(losesMessages).Log(own.logger, own.fields)
+	broker.LogQueueShared.OrCaution(losesMessages).Log(own.logger, own.fields)
 
 	// The warning concerns both handlers, but only the one that subscribes second can detect it, and handlers subscribe
 	// in random order. If this handler accepts the warning, the line above is suppressed. Log it then for each earlier
 	// handler that does not accept it, so that the result does not depend on the order.
-	event := transport.LogQueueShared.Event
+	event := broker.LogQueueShared.Event
 	for _, other := range others {
 		onlyOtherWantsWarning := policy.Accepts(event) && other.policy != nil && !other.policy.Accepts(event)
 		if !onlyOtherWantsWarning {
@@ -123,7 +123,7 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy, handler transpo
 		// The warning must not fail the startup of another router. It is therefore logged only if the other handler
 		// belongs to the same router, or if its router has finished starting.
 		if policy.SharesStartup(other.policy) || other.policy.StartupEnded() {
-			transport.LogQueueShared.OrCaution(own.takesMessagesOf(other)).Log(other.logger, other.fields)
+			broker.LogQueueShared.OrCaution(own.takesMessagesOf(other)).Log(other.logger, other.fields)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 		// If the other consumer is a subscription of this process, it will not disappear.
 		if q.sharesQueue || recounts == consumerRecounts {
 			fields := q.logFields().Add(watermill.LogFields{"consumers": state.Consumers + 1}) // including this one
-			transport.LogCompetingConsumers.Log(q.riskLogger, fields)
+			broker.LogCompetingConsumers.Log(q.riskLogger, fields)
 			return
 		}
 
@@ -183,11 +183,11 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 }
 
 // warnOfSettings logs the queue settings that can drop or reorder messages.
-func (q *subscription) warnOfSettings(handler transport.Handler) {
+func (q *subscription) warnOfSettings(handler broker.Handler) {
 	cfg := q.subscriber.cfg
 
 	if !cfg.Queue.Durable && cfg.declaresQueue() {
-		transport.LogQueueNotDurable.OrAdvisory(handler.HasInbox).Log(q.riskLogger, q.logFields())
+		broker.LogQueueNotDurable.OrAdvisory(handler.HasInbox).Log(q.riskLogger, q.logFields())
 	}
 
 	// The broker drops a message that is rejected without a requeue, unless a dead-letter exchange receives it.

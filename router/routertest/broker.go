@@ -12,7 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 

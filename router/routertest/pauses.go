@@ -3,8 +3,8 @@ package routertest
 import (
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // A timedPause is a pause with an end. The end is on the database's clock, so the harness makes the pause older when

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 )
 
 // outboxQueue is the queue name of outbox rows.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // This file decides what runs next. The harness runs one step at a time: a delivery from its broker, or a claim

@@ -6,10 +6,10 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
@@ -76,8 +76,8 @@ func brokerOrderKey(msg *message.Message) string {
 		return rowformat.StorableKey(string(record.Key))
 	}
 
-	subscriber := transport.NamedSubscriber(message.SubscriberNameFromCtx(ctx))
-	if transport.Inspect(topic, middleware.DefaultAttempts, subscriber).Ordering == transport.Ordered {
+	subscriber := broker.NamedSubscriber(message.SubscriberNameFromCtx(ctx))
+	if broker.Inspect(topic, middleware.DefaultAttempts, subscriber).Ordering == broker.Ordered {
 		return rowformat.TopicKey(topic)
 	}
 

@@ -1,6 +1,6 @@
 package throttle
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 var logTenantRuleFailed = logline.Error{
 	Event:   "throttle_tenant_rule_failed",

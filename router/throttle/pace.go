@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file decides when a gate, which makes the claims of one throttled queue, claims next. Claiming too often

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file has the statements with which a search reads tenants and their rows; see dialect/*/throttle.sql. A row

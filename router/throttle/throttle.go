@@ -12,14 +12,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
@@ -91,15 +91,15 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 		return nil, fmt.Errorf("throttle: %w", err)
 	}
 
-	return &subscriber{Wrapper: transport.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
+	return &subscriber{Wrapper: broker.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
 }
 
 // subscriber is an inbox subscriber whose claims are made by a [gate] for each queue, which leases only the
 // messages that the limits allow.
 type subscriber struct {
-	transport.Wrapper // of an inboxstore.Subscriber
-	cfg               Config
-	db                *sqlrun.Runner
+	broker.Wrapper // of an inboxstore.Subscriber
+	cfg            Config
+	db             *sqlrun.Runner
 }
 
 // ThrottledConsumer tells the router's startup checks the consumer, before Subscribe is called.

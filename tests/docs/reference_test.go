@@ -219,7 +219,7 @@ func TestReferenceLogEvents(t *testing.T) {
 
 	var page reference.Page
 	page.Add("# Log events", strings.Join(index, "\n"))
-	page.Add(reference.Sections(reference.Parse(t, root+"/internal/base/logline/*.go", root+"/internal/queue/logs.go", root+"/*/logs*.go")...)...)
+	page.Add(reference.Sections(reference.Parse(t, root+"/internal/observe/logline/*.go", root+"/internal/queue/logs.go", root+"/*/logs*.go")...)...)
 	page.Add("## Risks", "These events are [rejected](../production.md#startup-checks), unless `AcceptWarnings` lists them. An event without a note fails startup.", list("risk"))
 	page.Add("## Strict", "These cautions are only logged by default. [`Config.Strict`](settings.md#routerconfigstrict) rejects them like risks.", list("caution"))
 	page.Add("## Advisories", "These events never fail anything. If `AcceptWarnings` lists one, it is logged at info level.", list("advisory"))

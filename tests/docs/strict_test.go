@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
 // Only a logline.Warning can be rejected, so every other warning needs an explicit decision.
@@ -32,7 +32,7 @@ func TestEveryWarningIsClassified(t *testing.T) {
 		"declare a warning about an unsafe setup as a logline.Risk, Caution or Advisory; list an incident or a hint in testdata/harmless_warnings.txt")
 
 	slices.Sort(risks)
-	assert.Equal(t, risks, logline.RiskEvents, "update internal/base/logline/risk_events.go")
+	assert.Equal(t, risks, logline.RiskEvents, "update internal/observe/logline/risk_events.go")
 }
 
 // A reader of limits.md relies on the router for the setups that the page calls rejected.

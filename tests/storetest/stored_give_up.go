@@ -12,7 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"database/sql/driver"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 )
 
 // This file replaces connections after a failover. A single connection is retired by a flag. To retire all of them,

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // After a deadlock, MySQL rolls back the whole transaction and returns to autocommit mode. If a handler ignored that

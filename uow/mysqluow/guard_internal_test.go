@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/go-sql-driver/mysql"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
 )
 
 func TestChangedErrorType(t *testing.T) {

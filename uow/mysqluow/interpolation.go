@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 )
 
 // To interpolate is to write the arguments into a statement's text in the driver, instead of preparing the statement

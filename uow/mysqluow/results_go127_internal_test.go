@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect/testdata/changed/go-sql-driver/mysql"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/drivertest"
 )
 

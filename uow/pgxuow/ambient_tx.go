@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 )
 
 // This file runs the calls of an ambient [DB] in the transaction of a unit of work. Goroutines share that transaction's

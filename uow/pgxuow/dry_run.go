@@ -6,7 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 )
 
 // This file implements uow.DryRun. Every call runs on the pool as it would without [Ambient]. The wrappers

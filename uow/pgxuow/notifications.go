@@ -7,9 +7,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/notify"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Pool returns the key by which package notify recognizes the pool. All units of work on one pool share a single

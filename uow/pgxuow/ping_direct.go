@@ -7,10 +7,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Ping pings the database through the pool, or over a temporary connection if ctx comes from [health.BypassPool]. Only

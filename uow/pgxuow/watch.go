@@ -7,8 +7,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ctxlink"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ctxlink"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
 )
 
 // watchedConn is a pooled connection with a watch. The watch closes the connection if it becomes half open, which means

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file plans the claims of a forwarder with a topic filter. The store calls [FilterScan.BeginClaim] before each claim

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file handles topics whose publisher reports a busy destination. Such a failure opens the topic's breaker for a

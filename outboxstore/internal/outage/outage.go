@@ -14,7 +14,7 @@ package outage
 import (
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // Config holds the forwarder's settings. All are positive.

@@ -3,7 +3,7 @@ package outage
 import (
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // This file uses these terms:

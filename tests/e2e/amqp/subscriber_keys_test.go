@@ -16,8 +16,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
@@ -77,12 +77,12 @@ func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message)
 	require.NoError(q, err)
 	q.Cleanup(func() { require.NoError(q, s.Close()) })
 
-	in, err := s.Subscribe(transport.WithHandshake(q.Context(), &transport.Handshake{
-		OnDecoder:    func(transport.Decoder) bool { return false },
-		OnKeyOrder:   func() transport.KeyFunc { return keyOfID },
+	in, err := s.Subscribe(broker.WithHandshake(q.Context(), &broker.Handshake{
+		OnDecoder:    func(broker.Decoder) bool { return false },
+		OnKeyOrder:   func() broker.KeyFunc { return keyOfID },
 		OnSuspension: func() func() bool { return q.paused.Load },
-		OnRescue: func() *transport.Rescue {
-			return &transport.Rescue{CanStore: func(context.Context) bool { return !q.noInbox }, EndScan: func() {}}
+		OnRescue: func() *broker.Rescue {
+			return &broker.Rescue{CanStore: func(context.Context) bool { return !q.noInbox }, EndScan: func() {}}
 		},
 	}), q.name)
 	require.NoError(q, err)

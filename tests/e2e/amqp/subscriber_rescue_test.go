@@ -10,8 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -35,10 +35,10 @@ func crash(t *testing.T, url, queue string, n int) {
 // asRouter returns a context for Subscribe that accepts a rescue. done is closed when it has ended.
 func asRouter(ctx context.Context, possible bool) (_ context.Context, done <-chan struct{}) {
 	ended, end := context.WithCancel(context.Background())
-	return transport.WithHandshake(ctx, &transport.Handshake{
-		OnDecoder: func(transport.Decoder) bool { return false },
-		OnRescue: func() *transport.Rescue {
-			return &transport.Rescue{CanStore: func(context.Context) bool { return possible }, EndScan: end}
+	return broker.WithHandshake(ctx, &broker.Handshake{
+		OnDecoder: func(broker.Decoder) bool { return false },
+		OnRescue: func() *broker.Rescue {
+			return &broker.Rescue{CanStore: func(context.Context) bool { return possible }, EndScan: end}
 		},
 	}), ended.Done()
 }
@@ -160,12 +160,12 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: c.inFlight}, log)
 		require.NoError(t, err)
 
-		handshake := &transport.Handshake{OnDecoder: func(transport.Decoder) bool { return false }}
+		handshake := &broker.Handshake{OnDecoder: func(broker.Decoder) bool { return false }}
 		if c.inFlight == keyed {
-			handshake.OnKeyOrder = func() transport.KeyFunc { return func(*message.Message) string { return "key" } }
+			handshake.OnKeyOrder = func() broker.KeyFunc { return func(*message.Message) string { return "key" } }
 		}
 
-		_, err = s.Subscribe(transport.WithHandshake(t.Context(), handshake), queue)
+		_, err = s.Subscribe(broker.WithHandshake(t.Context(), handshake), queue)
 		require.NoError(t, err)
 		require.NoError(t, s.Close())
 		require.Equal(t, c.event != "", log.Has("error", "WARNING", c.event), "case %d: %s", i, log)

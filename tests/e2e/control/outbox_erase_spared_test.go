@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // storePaused pauses the consumer "billing", stores two messages without ordering keys, and stops

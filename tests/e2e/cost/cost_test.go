@@ -15,7 +15,7 @@ import (
 	"database/sql"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 )
 
 // small and large are the numbers of messages of each kind and owner.

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 )
 
 // registryOperations are those of a router that registers its consumers, and purges only their dead messages.

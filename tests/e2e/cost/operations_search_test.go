@@ -6,8 +6,8 @@ import (
 	"math"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // searchOperations are the steps of a search by payload. Package search_test checks whole requests.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
 // summaryChecks also run beside a backlog.

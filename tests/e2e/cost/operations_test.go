@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

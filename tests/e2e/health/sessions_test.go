@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
 )
 
 // The plans read only the lists of sessions, databases and roles, so the cost cannot depend on the messages.

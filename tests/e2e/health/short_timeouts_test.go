@@ -5,7 +5,7 @@ package health
 import (
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/halfopen"
 )
 
 func init() {

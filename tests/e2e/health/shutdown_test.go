@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -111,7 +111,7 @@ func TestA20_JoinableCommitsAnAckBeforeTheInterrupt(t *testing.T) {
 	for range 1000 {
 		ctx, cancel := context.WithCancel(t.Context())
 		subscriber := middleware.Joinable(&committingSubscriber{}, time.Hour)
-		messages, err := subscriber.Subscribe(transport.WithHandshake(ctx, &transport.Handshake{Interrupt: func() context.Context { return ctx }}), "orders")
+		messages, err := subscriber.Subscribe(broker.WithHandshake(ctx, &broker.Handshake{Interrupt: func() context.Context { return ctx }}), "orders")
 		require.NoError(t, err)
 
 		runtime.Gosched() // a blocked sender often resumes only after the cancellation

@@ -15,7 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	connhealth "github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	connhealth "github.com/watermill-inbox/watermill-inbox/internal/db/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // queue is a broker's queue. A message keeps its position until it is acked.
@@ -45,7 +45,7 @@ func (q *queue) len() int {
 }
 
 // take returns the first message that may be delivered and its ordering key, or nil.
-func (q *queue) take(inFlight int, keyOf transport.KeyFunc) (*entry, string) {
+func (q *queue) take(inFlight int, keyOf broker.KeyFunc) (*entry, string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -80,10 +80,10 @@ type subscriber struct {
 }
 
 func (s *subscriber) String() string             { return s.name }
-func (s *subscriber) Unwrap() message.Subscriber { return transport.NamedSubscriber(s.name) }
+func (s *subscriber) Unwrap() message.Subscriber { return broker.NamedSubscriber(s.name) }
 
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	return s.consume(ctx, 1, nil, &transport.Suspension{}), nil
+	return s.consume(ctx, 1, nil, &broker.Suspension{}), nil
 }
 
 func (s *subscriber) Close() error {
@@ -94,7 +94,7 @@ func (s *subscriber) Close() error {
 	return nil
 }
 
-func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.KeyFunc, suspension *transport.Suspension) <-chan *message.Message {
+func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf broker.KeyFunc, suspension *broker.Suspension) <-chan *message.Message {
 	ctx, s.stop = context.WithCancel(ctx)
 	out := make(chan *message.Message)
 	s.active.Go(func() {
@@ -108,7 +108,7 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 				recheck = time.After(250 * time.Millisecond)
 			} else if e, key := s.queue.take(inFlight, keyOf); e != nil {
 				msg := e.msg.Copy()
-				transport.MarkRedelivered(msg, e.redelivered)
+				broker.MarkRedelivered(msg, e.redelivered)
 				msg.SetContext(ctx)
 
 				if keyOf != nil {
@@ -166,10 +166,10 @@ func (r rabbit) InFlight() int               { return r.inFlight }
 func (rabbit) GiveBack(msg *message.Message) { msg.Nack() }
 
 func (r rabbit) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	var keyOf transport.KeyFunc
+	var keyOf broker.KeyFunc
 	if !r.InOrder() {
-		keyOf = transport.OfferKeyOrder(ctx)
+		keyOf = broker.OfferKeyOrder(ctx)
 	}
-	suspension := &transport.Suspension{RetainsBacklog: r.suspends, Requeue: r.GiveBack}
-	return r.consume(transport.OfferSuspension(ctx, suspension), r.inFlight, keyOf, suspension), nil
+	suspension := &broker.Suspension{RetainsBacklog: r.suspends, Requeue: r.GiveBack}
+	return r.consume(broker.OfferSuspension(ctx, suspension), r.inFlight, keyOf, suspension), nil
 }

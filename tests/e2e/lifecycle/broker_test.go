@@ -11,8 +11,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // broker is an in-process subscriber for one topic.
@@ -28,7 +28,7 @@ func newBroker() *broker {
 
 func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
-	if rescue := transport.OfferRescue(ctx); rescue != nil {
+	if rescue := broker.OfferRescue(ctx); rescue != nil {
 		rescue.EndScan()
 	}
 

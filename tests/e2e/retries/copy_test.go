@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -115,7 +115,7 @@ func TestB6_CountBeforeStartLeavesARedeliveryToTheStoredRetry(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		runs := a.countRuns()
-		a.fail(a.start(), msg("a"), msg("a", transport.RedeliveredKey, "true"))
+		a.fail(a.start(), msg("a"), msg("a", broker.RedeliveredKey, "true"))
 		require.EqualValues(t, 1, runs.Load())
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())

@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -18,16 +18,16 @@ import (
 // limitedBroker has a delivery limit, and asks the router to rescue messages.
 type limitedBroker struct {
 	*broker
-	subscribed chan *transport.Rescue
+	subscribed chan *broker.Rescue
 }
 
 func newLimitedBroker(t *testing.T) limitedBroker {
-	return limitedBroker{newBroker(t), make(chan *transport.Rescue, 1)}
+	return limitedBroker{newBroker(t), make(chan *broker.Rescue, 1)}
 }
 
 func (b limitedBroker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	out, err := b.broker.Subscribe(ctx, topic)
-	b.subscribed <- transport.OfferRescue(ctx)
+	b.subscribed <- broker.OfferRescue(ctx)
 	return out, err
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 

@@ -52,7 +52,7 @@ func TestGoEntriesRunTheLibraryWithTheirRelease(t *testing.T) {
 		selected, err := selectEntries("go-" + version)
 		require.NoError(t, err)
 		e, found := selected[0].resolve(all)
-		assert.Subset(t, e.dirs, []string{"uow", "internal/base/jsonedit", "tests/storetest"})
+		assert.Subset(t, e.dirs, []string{"uow", "internal/storage/jsonedit", "tests/storetest"})
 		assert.NotContains(t, e.dirs, "router/rabbitmq")
 		assert.NotContains(t, e.dirs, "router/kafka")
 

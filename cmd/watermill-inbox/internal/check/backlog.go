@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
@@ -89,7 +89,7 @@ func ValidateHandlers(handlers []string) error {
 		for _, part := range strings.SplitN(handler, "=", 2) {
 			if part == "" || part != strings.TrimSpace(part) {
 				return cli.Usagef("--handler is %q; use CONSUMER or CONSUMER=TOPIC, without surrounding spaces",
-					output.Clean(handler, inbox.MaxID))
+					render.Clean(handler, inbox.MaxID))
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 )
 
 // checkJSON is the output of check.
@@ -149,16 +149,16 @@ func writeFindings(w io.Writer, findings []Finding) {
 	for _, f := range findings {
 		switch {
 		case f.Warning:
-			output.Row(w, "WARN", f.Check)
+			render.Row(w, "WARN", f.Check)
 		case f.OK:
-			output.Row(w, "ok", f.Check)
+			render.Row(w, "ok", f.Check)
 			continue
 		default:
-			output.Row(w, "FAIL", f.Check)
+			render.Row(w, "FAIL", f.Check)
 		}
 
-		output.Row(w, "", "cause: "+f.Cause)
-		output.Row(w, "", "remedy: "+f.Remedy)
+		render.Row(w, "", "cause: "+f.Cause)
+		render.Row(w, "", "remedy: "+f.Remedy)
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
 )
 
 // checkEngine warns about an unsupported engine. It runs early, because most other checks fail on

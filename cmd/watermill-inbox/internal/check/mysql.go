@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/mysqlserver"
 )
 
 const mysqlNodeNotReady = 1047 // ER_UNKNOWN_COM_ERROR, from Galera

@@ -15,7 +15,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/secrets"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
@@ -70,7 +70,7 @@ func (app *App) User() string {
 // that aligns columns.
 func (app *App) Print(result any, text func(w io.Writer)) error {
 	if app.JSON {
-		encoder := json.NewEncoder(output.JSONWriter{To: app.Stdout})
+		encoder := json.NewEncoder(render.JSONWriter{To: app.Stdout})
 		encoder.SetIndent("", "  ")
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(result)
@@ -98,7 +98,7 @@ func (app *App) Logger(level string) (watermill.LoggerAdapter, error) {
 	var minLevel slog.Level
 	if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 		return nil, Usagef("%s is %q; use debug, info, warn or error",
-			app.Source("log-level"), output.Clean(level, output.MaxQuoted))
+			app.Source("log-level"), render.Clean(level, render.MaxQuoted))
 	}
 
 	options := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: app.redactAttr}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // Age is a flag value that says how long ago something happened: 90m, 7d or "2 hours ago".

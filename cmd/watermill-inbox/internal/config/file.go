@@ -14,8 +14,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/textfile"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
+	"github.com/watermill-inbox/watermill-inbox/internal/textfile"
 )
 
 // maxErrors limits the errors that are reported for one file, which may be the wrong file altogether.
@@ -132,7 +132,7 @@ func addSetting(settings map[string]fileSetting, flags map[string]*pflag.Flag, k
 		return fmt.Errorf("line %d has nested keys; use full flag names at the top level, as in table-inbox: inbox_messages", key.Line)
 	case flag == nil:
 		return fmt.Errorf("line %d has the unknown setting %q; the settings are dsn, schema, table-… and the flags of forward, spelled as in watermill-inbox forward --help",
-			key.Line, output.Clean(name, output.MaxQuoted))
+			key.Line, render.Clean(name, render.MaxQuoted))
 	case isDuplicate:
 		return fmt.Errorf("line %d sets %s, which is already set on line %d; remove one of the lines", key.Line, name, previous.line)
 	}

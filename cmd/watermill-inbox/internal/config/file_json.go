@@ -8,8 +8,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/textfile"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/textfile"
 )
 
 // decodeJSON returns the object of a JSON file as a YAML mapping, so that both formats are validated by the same code.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
 )
 
 // WithCurrentSchema is like [With], but first rejects tables of another schema version. Some statements would succeed

@@ -4,7 +4,7 @@ import (
 	"context"
 	"database/sql"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

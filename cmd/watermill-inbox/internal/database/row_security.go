@@ -3,8 +3,8 @@ package database
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/rowsecurity"
 )
 
 // RowSecurity describes the row-level security that restricts the role on the library's tables. Its policies can

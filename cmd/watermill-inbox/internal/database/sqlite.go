@@ -7,7 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlitetemp"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
 )
 
 // parseSQLiteDSN accepts a path or a DSN such as file:app.db?_txlock=immediate, with or without the

@@ -3,7 +3,7 @@ package database
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
 
 // HasVersionTable reports whether the table of the schema version can be read, even if it has no row.

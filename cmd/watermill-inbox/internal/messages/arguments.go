@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // parseSeqs parses arguments as message numbers. Its errors give an argument's position instead of its text, which
@@ -50,7 +50,7 @@ func textProblem(value string) string {
 func parseTimeFlag(flag, text string, parse func(string) (timeutil.Time, error)) (timeutil.Time, error) {
 	t, err := parse(text)
 	if err != nil {
-		return timeutil.Time{}, cli.Usagef("%s %q is invalid: %w", flag, output.Clean(text, output.MaxQuoted), err)
+		return timeutil.Time{}, cli.Usagef("%s %q is invalid: %w", flag, render.Clean(text, render.MaxQuoted), err)
 	}
 
 	return t, nil

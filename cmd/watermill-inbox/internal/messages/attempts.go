@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/dberror"
+	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -56,6 +56,6 @@ func readAttempts(
 // write prints the number, time and error of each attempt as text, not as JSON.
 func (list attemptsJSON) write(w io.Writer) {
 	for _, a := range list {
-		output.Multiline(w, fmt.Sprintf("attempt %d", a.Number), output.Time(a.At)+" "+a.Error)
+		render.Multiline(w, fmt.Sprintf("attempt %d", a.Number), render.Time(a.At)+" "+a.Error)
 	}
 }

@@ -17,10 +17,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // amendmentsJSON is the output of cancel and reschedule.
@@ -149,7 +149,7 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 
 	for _, t := range candidates {
 		state := strings.ReplaceAll(t.finding.String(), "\n", " ")
-		app.Notef("%s: %s", t.label(), output.Clean(state, output.MaxSentence))
+		app.Notef("%s: %s", t.label(), render.Clean(state, render.MaxSentence))
 	}
 
 	count := pluralize(len(candidates), "messages")
@@ -161,10 +161,10 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 	now := candidates[0].finding.Now
 	a.due = due(now)
 	if !a.due.After(now) {
-		return app.Confirm(ctx, "make %s due immediately, because %s is not in the future", count, output.Time(a.due))
+		return app.Confirm(ctx, "make %s due immediately, because %s is not in the future", count, render.Time(a.due))
 	}
 
-	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, output.Time(a.due))
+	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, render.Time(a.due))
 }
 
 // applyAll changes each message in its own transaction, and prints the results. A message that is too late or not found
@@ -173,7 +173,7 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 func (a *amendment) applyAll(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
 	result := amendmentsJSON{
 		changedJSON: changedJSON{Asked: len(targets)},
-		DueAt:       output.JSONTime(a.due),
+		DueAt:       render.JSONTime(a.due),
 		Messages:    []amendmentJSON{},
 	}
 
@@ -197,9 +197,9 @@ func (a *amendment) applyAll(ctx context.Context, app *cli.App, targets []amendm
 
 	err := app.Print(result, func(w io.Writer) {
 		for i, j := range result.Messages {
-			output.Row(w, targets[i].label()+": "+lineBreaksToSpaces.Replace(j.Sentence))
+			render.Row(w, targets[i].label()+": "+lineBreaksToSpaces.Replace(j.Sentence))
 		}
-		output.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
+		render.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
 	})
 
 	// After a reschedule in the inbox, tell the user how soon a running service notices the new due time.

@@ -14,12 +14,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -247,7 +247,7 @@ func (r editRequest) run(ctx context.Context, app *cli.App, ed editor) error {
 
 	changes := describeEdit(r.edit, r.flags.setMetadata, r.flags.removeMetadata)
 	err = app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
-		ed.verb, r.seq, output.Clean(msg.UUID, inbox.MaxID), changes, r.edit.By)
+		ed.verb, r.seq, render.Clean(msg.UUID, inbox.MaxID), changes, r.edit.By)
 	if err != nil {
 		return err
 	}

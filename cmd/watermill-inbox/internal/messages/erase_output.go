@@ -5,10 +5,10 @@ import (
 	"io"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 )
 
 // This file prints the reports of erase.
@@ -106,19 +106,19 @@ func printErasurePrompt(app *cli.App, r operator.ErasureReport) {
 func printErasure(app *cli.App, r operator.ErasureReport) error {
 	err := app.Print(newErasureJSON(r), func(w io.Writer) {
 		for _, m := range r.Unfinished {
-			output.Row(w, describeUnfinished(r, m))
+			render.Row(w, describeUnfinished(r, m))
 		}
 
 		for _, line := range erasureCounts(r) {
-			output.Row(w, line)
+			render.Row(w, line)
 		}
 
 		for _, place := range r.NotReached {
-			output.Row(w, "not reached: "+place)
+			render.Row(w, "not reached: "+place)
 		}
 
 		for _, m := range r.Unverified {
-			output.Row(w, fmt.Sprintf("not erased: message %q of consumer %q", m.MessageID, m.Consumer))
+			render.Row(w, fmt.Sprintf("not erased: message %q of consumer %q", m.MessageID, m.Consumer))
 		}
 	})
 
@@ -131,7 +131,7 @@ func printErasure(app *cli.App, r operator.ErasureReport) error {
 func printErasureNotes(app *cli.App, r operator.ErasureReport) {
 	app.Notef("%s", r.Summary())
 	for _, hint := range r.Hints() {
-		app.Notef("%s", output.Clean(hint, output.MaxSentence))
+		app.Notef("%s", render.Clean(hint, render.MaxSentence))
 	}
 
 	cancelWarning := r.CancelWarning()

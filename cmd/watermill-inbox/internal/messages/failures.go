@@ -9,11 +9,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -115,8 +115,8 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 			Dead:      g.Dead,
 			Failing:   g.Failing,
 			Uncounted: g.Uncounted,
-			First:     output.JSONTime(g.First),
-			Last:      output.JSONTime(g.Last),
+			First:     render.JSONTime(g.First),
+			Last:      render.JSONTime(g.Last),
 			MessageID: g.MessageID,
 			Seq:       g.Seq,
 			LastError: g.LastError,
@@ -124,12 +124,12 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 	}
 
 	err := app.Print(failuresJSON{Groups: list, More: found.More()}, func(w io.Writer) {
-		output.Row(w, "DEAD", "RETRYING", "WHERE", "FIRST SEEN", "LAST SEEN", "LAST MESSAGE ID", "ERROR")
+		render.Row(w, "DEAD", "RETRYING", "WHERE", "FIRST SEEN", "LAST SEEN", "LAST MESSAGE ID", "ERROR")
 
 		for _, g := range found.Groups {
 			where := "inbox consumer " + g.Consumer
-			first := output.Time(g.First)
-			last := output.Time(g.Last)
+			first := render.Time(g.First)
+			last := render.Time(g.Last)
 			if g.Consumer == "" {
 				where = "outbox topic " + g.Topic
 
@@ -142,7 +142,7 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 				}
 			}
 
-			output.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, msgstate.DisplayError(g.Error))
+			render.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, msgstate.DisplayError(g.Error))
 		}
 	})
 

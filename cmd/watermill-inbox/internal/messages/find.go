@@ -9,9 +9,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // findJSON is the output of find.
@@ -52,8 +52,8 @@ func newFindingJSON(f inbox.Finding) findingJSON {
 		Tenant:         f.Tenant,
 		IdempotencyKey: f.IdempotencyKey,
 		Seq:            f.Seq,
-		At:             output.JSONTime(f.At),
-		LeaseUntil:     output.JSONTime(f.Until),
+		At:             render.JSONTime(f.At),
+		LeaseUntil:     render.JSONTime(f.Until),
 		Attempts:       f.Attempts,
 		LastError:      f.LastError,
 		StateName:      f.StateName(),
@@ -160,10 +160,10 @@ func showFindings(app *cli.App, found []inbox.Finding, byKey bool) error {
 		for _, f := range list {
 			f.Sentence = lineBreaksToSpaces.Replace(f.Sentence)
 			if byKey {
-				output.Row(w, f.MessageID+":", f.Sentence)
+				render.Row(w, f.MessageID+":", f.Sentence)
 				continue
 			}
-			output.Row(w, f.Sentence)
+			render.Row(w, f.Sentence)
 		}
 	})
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
@@ -109,7 +109,7 @@ func newDeadJSON(row inboxstore.DeadRow, include messageParts) deadJSON {
 		messageJSON: newMessageJSON(row.Envelope, include),
 		Attempts:    row.Attempts,
 		LastError:   row.LastError,
-		DiedAt:      output.JSONTime(row.DiedAt),
+		DiedAt:      render.JSONTime(row.DiedAt),
 	}
 }
 
@@ -146,8 +146,8 @@ func newWaitingJSON(row inboxstore.WaitingRow, include messageParts) waitingJSON
 		messageJSON:  newMessageJSON(row.Envelope, include),
 		Attempts:     row.Attempts,
 		LastError:    row.LastError,
-		LastFailedAt: output.JSONTime(row.FailedAt),
-		NextTryAt:    output.JSONTime(row.Envelope.DueAt),
+		LastFailedAt: render.JSONTime(row.FailedAt),
+		NextTryAt:    render.JSONTime(row.Envelope.DueAt),
 	}
 }
 
@@ -159,7 +159,7 @@ func newFailingJSON(f inboxstore.Failing) failingJSON {
 		MessageID:     f.MessageID,
 		Attempts:      f.Attempts,
 		LastError:     f.LastError,
-		FirstFailedAt: output.JSONTime(f.FirstFailedAt),
-		LastFailedAt:  output.JSONTime(f.LastFailedAt),
+		FirstFailedAt: render.JSONTime(f.FirstFailedAt),
+		LastFailedAt:  render.JSONTime(f.LastFailedAt),
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
@@ -121,7 +121,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	}
 
 	return app.Print(result, func(w io.Writer) {
-		output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", forgottenText, consumer))
+		render.Row(w, fmt.Sprintf("%s of consumer %q forgotten", forgottenText, consumer))
 	})
 }
 

@@ -9,11 +9,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, processed, canceled, edited or any"
@@ -143,7 +143,7 @@ func chooseInboxList(state string, p operator.Page, query search.Query) (inboxLi
 		return nil, cli.Usagef(`only outbox messages are published; use --state processed, or "watermill-inbox outbox list --state published"`)
 
 	default:
-		return nil, cli.Usagef("--state is %q; use %s", output.Clean(state, output.MaxQuoted), inboxStates)
+		return nil, cli.Usagef("--state is %q; use %s", render.Clean(state, render.MaxQuoted), inboxStates)
 	}
 }
 
@@ -160,16 +160,16 @@ func listDead(ctx context.Context, app *cli.App, box *operator.Box, p operator.P
 	}
 
 	err = app.Print(newListJSON(list), func(w io.Writer) {
-		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
+		render.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
-			output.Row(
+			render.Row(
 				w,
 				row.Seq,
 				row.Consumer,
 				list[i].Topic,
 				list[i].MessageID,
 				row.Attempts,
-				output.Time(row.DiedAt),
+				render.Time(row.DiedAt),
 				errorCell(msgstate.DisplayError(row.LastError)),
 			)
 		}
@@ -263,10 +263,10 @@ func showWaitingAndUnstored(app *cli.App, rows []operator.WaitingRow, unstored [
 	}
 
 	err := app.Print(newListJSON(list), func(w io.Writer) {
-		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DUE AT", "LAST ERROR")
+		render.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DUE AT", "LAST ERROR")
 		for _, row := range rows {
 			m := newMessageJSON(row.Envelope, messageParts{})
-			output.Row(
+			render.Row(
 				w,
 				row.Seq,
 				row.StateName,
@@ -274,12 +274,12 @@ func showWaitingAndUnstored(app *cli.App, rows []operator.WaitingRow, unstored [
 				m.Topic,
 				m.MessageID,
 				row.Attempts,
-				output.Time(row.Envelope.DueAt),
+				render.Time(row.Envelope.DueAt),
 				errorCell(withoutPlaceholder(row.LastError)),
 			)
 		}
 		for _, record := range unstored {
-			output.Row(
+			render.Row(
 				w,
 				"-",
 				stateRetrying,
@@ -313,15 +313,15 @@ func listFailing(ctx context.Context, app *cli.App, box *operator.Box, p operato
 	}
 
 	return app.Print(newListJSON(list), func(w io.Writer) {
-		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
+		render.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
 		for _, row := range rows {
-			output.Row(
+			render.Row(
 				w,
 				row.Consumer,
 				row.Topic,
 				row.MessageID,
 				row.Attempts,
-				output.Time(row.LastFailedAt),
+				render.Time(row.LastFailedAt),
 				errorCell(row.LastError),
 			)
 		}
@@ -339,9 +339,9 @@ func listStored(ctx context.Context, app *cli.App, box *operator.Box, p operator
 	}
 
 	err = app.Print(newListJSON(mapSlice(found, newFindingJSON)), func(w io.Writer) {
-		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", timeHeading(p.Filter.State), "LAST ERROR")
+		render.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", timeHeading(p.Filter.State), "LAST ERROR")
 		for _, m := range found {
-			output.Row(
+			render.Row(
 				w,
 				m.Seq,
 				m.StateName(),
@@ -349,7 +349,7 @@ func listStored(ctx context.Context, app *cli.App, box *operator.Box, p operator
 				m.Topic,
 				m.MessageID,
 				m.Attempts,
-				output.Time(m.At),
+				render.Time(m.At),
 				errorCell(m.LastError),
 			)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
@@ -77,7 +77,7 @@ func pauseHint(ctx context.Context, db *database.DB, consumers map[string]bool) 
 
 		end := `you run "inbox resume"`
 		if !p.Until.IsZero() {
-			end = output.Time(p.Until) + ", or until " + end
+			end = render.Time(p.Until) + ", or until " + end
 		}
 		lines = append(lines, fmt.Sprintf("Consumer %q is paused, so its messages wait until %s.", p.Name, end))
 	}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 func inboxShowCommand(app *cli.App) *cobra.Command {
@@ -152,7 +152,7 @@ func (m inboxMessage) toJSON() any {
 			messageJSON: m.content,
 			Attempts:    m.attempts,
 			LastError:   m.lastError,
-			DiedAt:      output.JSONTime(f.At),
+			DiedAt:      render.JSONTime(f.At),
 		}
 
 	case f.State == inbox.StateEdited:
@@ -163,7 +163,7 @@ func (m inboxMessage) toJSON() any {
 			messageJSON: m.content,
 			Attempts:    m.attempts,
 			LastError:   m.lastError,
-			EditedAt:    output.JSONTime(f.At),
+			EditedAt:    render.JSONTime(f.At),
 			By:          f.By,
 		}
 	}
@@ -176,29 +176,29 @@ func (m inboxMessage) toJSON() any {
 		messageJSON: m.content,
 		Attempts:    m.attempts,
 		LastError:   m.lastError,
-		At:          output.JSONTime(f.At),
-		LeaseUntil:  output.JSONTime(f.Until),
+		At:          render.JSONTime(f.At),
+		LeaseUntil:  render.JSONTime(f.Until),
 	}
 }
 
 // write prints one field per line.
 func (m inboxMessage) write(w io.Writer) {
 	f := m.finding
-	output.Field(w, "number", f.Seq)
-	output.Field(w, "state", f.StateName())
-	output.Field(w, "consumer", f.Consumer)
+	render.Field(w, "number", f.Seq)
+	render.Field(w, "state", f.StateName())
+	render.Field(w, "consumer", f.Consumer)
 	m.content.write(w)
-	output.Field(w, "attempts", m.attempts)
+	render.Field(w, "attempts", m.attempts)
 
 	label, at := inboxTimestamp(f)
-	output.Field(w, label, output.Time(at))
-	output.Field(w, "edited by", f.By)
+	render.Field(w, label, render.Time(at))
+	render.Field(w, "edited by", f.By)
 
 	m.content.AttemptErrors.write(w)
 	if m.waiting != nil {
-		output.Multiline(w, "last error", withoutPlaceholder(m.lastError))
+		render.Multiline(w, "last error", withoutPlaceholder(m.lastError))
 	} else {
-		output.Multiline(w, "last error", msgstate.DisplayError(m.lastError))
+		render.Multiline(w, "last error", msgstate.DisplayError(m.lastError))
 	}
 
 	m.content.writePayload(w)

@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -63,7 +63,7 @@ func newMessageJSON(e outboxstore.Envelope, include messageParts) messageJSON {
 		OrderingKey:    e.OrderingKey,
 		ContentType:    e.ContentType,
 		Source:         e.Source,
-		OccurredAt:     output.JSONTime(e.OccurredAt),
+		OccurredAt:     render.JSONTime(e.OccurredAt),
 	}
 
 	if e.Message == nil {
@@ -92,26 +92,26 @@ func newMessageJSON(e outboxstore.Envelope, include messageParts) messageJSON {
 // write prints one field per line, without the payload.
 func (m messageJSON) write(w io.Writer) {
 	if m.Erased {
-		output.Field(w, "data", "erased")
+		render.Field(w, "data", "erased")
 	}
 	if m.Purged {
-		output.Field(w, "data", "purged")
+		render.Field(w, "data", "purged")
 	}
 
-	output.Field(w, "topic", m.Topic)
-	output.Field(w, "message ID", m.MessageID)
-	output.Field(w, "tenant", m.Tenant)
-	output.Field(w, "idempotency key", m.IdempotencyKey)
-	output.Field(w, "ordering key", m.OrderingKey)
-	output.Field(w, "content type", m.ContentType)
-	output.Field(w, "source", m.Source)
+	render.Field(w, "topic", m.Topic)
+	render.Field(w, "message ID", m.MessageID)
+	render.Field(w, "tenant", m.Tenant)
+	render.Field(w, "idempotency key", m.IdempotencyKey)
+	render.Field(w, "ordering key", m.OrderingKey)
+	render.Field(w, "content type", m.ContentType)
+	render.Field(w, "source", m.Source)
 
 	if m.OccurredAt != nil {
-		output.Field(w, "occurred at", output.Time(*m.OccurredAt))
+		render.Field(w, "occurred at", render.Time(*m.OccurredAt))
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(m.Metadata)) {
-		output.Row(w, "metadata:", fmt.Sprintf("%s = %s", key, m.Metadata[key]))
+		render.Row(w, "metadata:", fmt.Sprintf("%s = %s", key, m.Metadata[key]))
 	}
 }
 
@@ -121,18 +121,18 @@ func (m messageJSON) writePayload(w io.Writer) {
 	if m.Payload == nil || m.Erased {
 		return
 	}
-	output.Row(w, fmt.Sprintf("payload (%s):", m.PayloadEncoding))
+	render.Row(w, fmt.Sprintf("payload (%s):", m.PayloadEncoding))
 	for text := range strings.Lines(*m.Payload) {
-		output.Row(w, output.Line(text))
+		render.Row(w, render.Line(text))
 	}
 }
 
-// lineBreaksToSpaces joins the lines of an error. output.Row would show a replacement character for each break.
+// lineBreaksToSpaces joins the lines of an error. render.Row would show a replacement character for each break.
 var lineBreaksToSpaces = strings.NewReplacer("\r\n", " ", "\n", " ", "\t", " ")
 
 // errorCell formats an error, which may have several lines, for one cell of a table.
 func errorCell(text string) string {
-	return output.Truncate(lineBreaksToSpaces.Replace(text))
+	return render.Truncate(lineBreaksToSpaces.Replace(text))
 }
 
 // withoutPlaceholder returns the last error of a waiting inbox message for display. For a message that has never

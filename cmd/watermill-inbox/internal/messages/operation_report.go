@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
@@ -127,6 +127,6 @@ func showChanged(app *cli.App, o operation, changed changedJSON) error {
 		if changed.Skipped > 0 {
 			line += ", and " + pluralize(changed.Skipped, "reused- rows") + " skipped"
 		}
-		output.Row(w, line)
+		render.Row(w, line)
 	})
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -99,13 +99,13 @@ func newOutboxJSON(row outboxstore.Row, include messageParts) outboxJSON {
 		Seq:         row.Seq,
 		State:       string(row.State),
 		messageJSON: newMessageJSON(row.Envelope, include),
-		DueAt:       output.JSONTime(row.Envelope.DueAt),
+		DueAt:       render.JSONTime(row.Envelope.DueAt),
 		Attempt:     row.Attempt,
 		Rejections:  row.Rejections,
 		LastError:   row.LastError,
 		Owner:       row.Owner,
-		LeaseUntil:  output.JSONTime(row.LeaseUntil),
-		FinishedAt:  output.JSONTime(row.FinishedAt),
+		LeaseUntil:  render.JSONTime(row.LeaseUntil),
+		FinishedAt:  render.JSONTime(row.FinishedAt),
 		By:          row.By,
 	}
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -60,7 +60,7 @@ is full, which is slow if few messages match.` + searchHelp,
 			if strings.EqualFold(state, stateProcessed) {
 				hint = `. Only inbox messages are processed; for finished outbox messages, use --state published`
 			}
-			return cli.Usagef("--state is %q; use %s%s", output.Clean(state, output.MaxQuoted), outboxStates, hint)
+			return cli.Usagef("--state is %q; use %s%s", render.Clean(state, render.MaxQuoted), outboxStates, hint)
 		}
 
 		if err := validateLimit(limit); err != nil {
@@ -99,7 +99,7 @@ is full, which is slow if few messages match.` + searchHelp,
 // writeOutbox prints rows as a table. For a row that cannot be decoded, the last column shows the decoding error
 // (Fault) instead of the last publish error.
 func writeOutbox(w io.Writer, rows []operator.OutboxRow) {
-	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
+	render.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
 
 	for _, row := range rows {
 		m := newOutboxJSON(row.Row, messageParts{})
@@ -114,7 +114,7 @@ func writeOutbox(w io.Writer, rows []operator.OutboxRow) {
 		}
 
 		label, at := outboxTimestamp(row.Row)
-		output.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), errorCell(failure))
+		render.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+render.Time(at), errorCell(failure))
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 const republishWarning = `Consumers handle a message again if it is dead, discarded or retrying in their inbox, or if its

@@ -10,7 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -53,28 +53,28 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			}
 
 			return app.Print(j, func(w io.Writer) {
-				output.Field(w, "number", j.Seq)
-				output.Field(w, "state", status.StateName())
+				render.Field(w, "number", j.Seq)
+				render.Field(w, "state", status.StateName())
 				j.write(w)
 
 				if row.State != outboxstore.Edited { // the due time of an original is the time of the edit
-					output.Field(w, "due at", output.Time(row.Envelope.DueAt))
+					render.Field(w, "due at", render.Time(row.Envelope.DueAt))
 				}
 
-				output.Field(w, "claims", j.Attempt)
-				output.Field(w, "rejections", j.Rejections)
-				output.Field(w, "leased by", j.Owner)
+				render.Field(w, "claims", j.Attempt)
+				render.Field(w, "rejections", j.Rejections)
+				render.Field(w, "leased by", j.Owner)
 
 				// For a pending row, outboxTimestamp returns the due time, which is printed above.
 				if row.State != outboxstore.Pending {
 					label, at := outboxTimestamp(row)
-					output.Field(w, label, output.Time(at))
+					render.Field(w, label, render.Time(at))
 				}
 
-				output.Field(w, "edited by", j.By)
+				render.Field(w, "edited by", j.By)
 				j.AttemptErrors.write(w)
-				output.Multiline(w, "last error", j.LastError)
-				output.Multiline(w, "decoding error", j.Fault)
+				render.Multiline(w, "last error", j.LastError)
+				render.Multiline(w, "decoding error", j.Fault)
 				j.writePayload(w)
 			})
 		})

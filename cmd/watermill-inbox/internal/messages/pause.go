@@ -14,9 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // pauseJSON is the JSON form of a pause.
@@ -257,9 +257,9 @@ func (b messageBox) showPauseResult(
 	}
 
 	return result.Pauses, app.Print(result, func(w io.Writer) {
-		output.Row(w, summary)
+		render.Row(w, summary)
 		if len(result.Pauses) == 0 {
-			output.Row(w, "no "+b.nameKind+" is paused")
+			render.Row(w, "no "+b.nameKind+" is paused")
 		}
 		writePauses(w, result.Pauses)
 	})
@@ -298,8 +298,8 @@ func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSO
 			Name:   p.Name,
 			By:     p.By,
 			Reason: p.Reason,
-			Since:  output.JSONTime(p.Since),
-			Until:  output.JSONTime(p.Until),
+			Since:  render.JSONTime(p.Since),
+			Until:  render.JSONTime(p.Until),
 		}
 	}), err
 }
@@ -309,7 +309,7 @@ func (p pauseJSON) since() string {
 	if p.Since == nil {
 		return ""
 	}
-	return output.Time(*p.Since)
+	return render.Time(*p.Since)
 }
 
 // until formats the time at which the pause ends.
@@ -317,7 +317,7 @@ func (p pauseJSON) until() string {
 	if p.Until == nil {
 		return "no end"
 	}
-	return output.Time(*p.Until)
+	return render.Time(*p.Until)
 }
 
 // describe returns text such as `paused at 2026-03-02T10:04:05Z by "alice" for "incident 42"`.
@@ -342,19 +342,19 @@ func writePauses(w io.Writer, pauses []pauseJSON) {
 		return
 	}
 
-	output.Row(w)
+	render.Row(w)
 
 	anyHasEnd := slices.ContainsFunc(pauses, func(p pauseJSON) bool { return p.Until != nil })
 	if !anyHasEnd {
-		output.Row(w, "PAUSED", "NAME", "SINCE", "BY", "REASON")
+		render.Row(w, "PAUSED", "NAME", "SINCE", "BY", "REASON")
 		for _, p := range pauses {
-			output.Row(w, p.Box, p.Name, p.since(), p.By, p.Reason)
+			render.Row(w, p.Box, p.Name, p.since(), p.By, p.Reason)
 		}
 		return
 	}
 
-	output.Row(w, "PAUSED", "NAME", "SINCE", "UNTIL", "BY", "REASON")
+	render.Row(w, "PAUSED", "NAME", "SINCE", "UNTIL", "BY", "REASON")
 	for _, p := range pauses {
-		output.Row(w, p.Box, p.Name, p.since(), p.until(), p.By, p.Reason)
+		render.Row(w, p.Box, p.Name, p.since(), p.until(), p.By, p.Reason)
 	}
 }

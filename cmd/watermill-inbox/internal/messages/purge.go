@@ -13,10 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/registry"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -182,6 +182,6 @@ func purgeAll(
 	}
 
 	return app.Print(purgeJSON{Deleted: total}, func(w io.Writer) {
-		output.Row(w, pluralize(int(total), "rows")+" deleted")
+		render.Row(w, pluralize(int(total), "rows")+" deleted")
 	})
 }

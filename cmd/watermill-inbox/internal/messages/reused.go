@@ -2,7 +2,7 @@ package messages
 
 import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // This file warns about "reused-" rows. If a payload arrives with the ID of another message, the inbox stores it as a

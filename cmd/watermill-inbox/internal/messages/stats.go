@@ -11,9 +11,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -174,8 +174,8 @@ func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []s
 
 		// The outbox counts retrying messages together with pending ones; the inbox does not.
 		oldestAge := outbox.OldestAge.Round(time.Millisecond)
-		output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST AGE")
-		output.Row(
+		render.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST AGE")
+		render.Row(
 			w,
 			"outbox",
 			formatCount(outbox.Pending),
@@ -185,11 +185,11 @@ func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []s
 		)
 
 		if len(result.Inbox) > 0 {
-			output.Row(w)
-			output.Row(w, "INBOX CONSUMER", "PENDING+SCHEDULED", "RUNNING", "DEAD", "RETRYING+BLOCKED")
+			render.Row(w)
+			render.Row(w, "INBOX CONSUMER", "PENDING+SCHEDULED", "RUNNING", "DEAD", "RETRYING+BLOCKED")
 		}
 		for _, c := range result.Inbox {
-			output.Row(
+			render.Row(
 				w,
 				c.Consumer,
 				formatCount(c.Accepted),

@@ -8,9 +8,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/console"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
 )
 
 // readSummary returns the summary of the console's overview, for the given consumers or, if there are none, for all.
@@ -40,16 +40,16 @@ func writeSummary(w io.Writer, items []summary.Item) {
 			item.Text += ": " + where
 		}
 
-		output.Row(w, item.Text)
+		render.Row(w, item.Text)
 		if item.Detail != "" {
-			output.Row(w, "  "+item.Detail)
+			render.Row(w, "  "+item.Detail)
 		}
 	}
 
 	if len(items) == 0 {
-		output.Row(w, "Nothing needs attention.")
+		render.Row(w, "Nothing needs attention.")
 	}
 
-	output.Row(w, "The broker's backlog is not counted.")
-	output.Row(w)
+	render.Row(w, "The broker's backlog is not counted.")
+	render.Row(w)
 }

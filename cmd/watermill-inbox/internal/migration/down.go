@@ -9,9 +9,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -169,21 +169,21 @@ func printRollback(ctx context.Context, app *cli.App, db *database.DB, grants []
 	}
 
 	return app.Print(s, func(w io.Writer) {
-		output.Row(w, fmt.Sprintf("The rollback is complete. The schema version is 1, and the latest applied migration is %d.", s.Migration))
+		render.Row(w, fmt.Sprintf("The rollback is complete. The schema version is 1, and the latest applied migration is %d.", s.Migration))
 
 		if len(s.Grants) > 0 {
-			output.Row(w, "Before you start the earlier release, grant each service's role access to the recreated tables. "+
+			render.Row(w, "Before you start the earlier release, grant each service's role access to the recreated tables. "+
 				"Without it, that release ignores pauses and misreports canceled messages.")
 		}
 		for _, grant := range s.Grants {
-			output.Row(w, grant)
+			render.Row(w, grant)
 		}
 
 		if len(s.MissingIndexes) > 0 {
-			output.Row(w, "Before the next upgrade, these statements can build the indexes that it requires:")
+			render.Row(w, "Before the next upgrade, these statements can build the indexes that it requires:")
 		}
 		for _, statement := range s.MissingIndexes {
-			output.Row(w, statement)
+			render.Row(w, statement)
 		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 

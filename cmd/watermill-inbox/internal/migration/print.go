@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
@@ -111,5 +111,5 @@ func resolveDialect(app *cli.App, name string) (dialect.Dialect, error) {
 	}
 
 	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql, mariadb or sqlite",
-		output.Clean(name, output.MaxQuoted))
+		render.Clean(name, render.MaxQuoted))
 }

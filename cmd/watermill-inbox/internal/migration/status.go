@@ -10,10 +10,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/catalog"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/schema"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -100,16 +100,16 @@ func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (comp
 	historyIsEmpty := s.Current && db.HistoryIsEmpty(ctx)
 
 	return s.Current, app.Print(s, func(w io.Writer) {
-		output.Row(w, s.summary(catalog.LatestMigration(db.Dialect)))
+		render.Row(w, s.summary(catalog.LatestMigration(db.Dialect)))
 		if historyIsEmpty {
-			output.Row(w, "The migration history is empty, as after a schema-only dump. To restore it, run: watermill-inbox migrate up")
+			render.Row(w, "The migration history is empty, as after a schema-only dump. To restore it, run: watermill-inbox migrate up")
 		}
 		if len(s.MissingIndexes) > 0 {
-			output.Row(w, "Indexes are missing or incomplete.")
-			output.Row(w,
+			render.Row(w, "Indexes are missing or incomplete.")
+			render.Row(w,
 				"Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately, with timeouts disabled:")
 			for _, statement := range s.MissingIndexes {
-				output.Row(w, statement)
+				render.Row(w, statement)
 			}
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 )
 
 // Placeholder replaces each secret.
@@ -79,7 +79,7 @@ func (r *Redactor) Redact(text string) string {
 	text = passwordParameter.ReplaceAllString(text, "password="+Placeholder)
 
 	const maxLineBytes = 4096
-	return output.CleanLines(text, maxLineBytes)
+	return render.CleanLines(text, maxLineBytes)
 }
 
 // mysqlDSN matches the start of the MySQL driver's format, and captures the password. It accepts

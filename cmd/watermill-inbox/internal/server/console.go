@@ -14,7 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
 	"github.com/watermill-inbox/watermill-inbox/console"
 )
 
@@ -85,7 +85,7 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	if needsToken && !loopback {
 		_ = server.listener.Close()
 		return cli.Usagef("--listen %q would expose the console to other machines without a login; listen on 127.0.0.1, set --read-only, or use an authenticating proxy with --user-header",
-			output.Clean(c.listenAddress, output.MaxQuoted))
+			render.Clean(c.listenAddress, render.MaxQuoted))
 	}
 
 	address := "http://" + server.address() + "/"

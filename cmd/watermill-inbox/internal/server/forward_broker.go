@@ -13,8 +13,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/textfile"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker/amqpurl"
+	"github.com/watermill-inbox/watermill-inbox/internal/textfile"
 )
 
 // brokerFiles holds the paths of the credentials and TLS files for RabbitMQ. An empty path means that the flag is not

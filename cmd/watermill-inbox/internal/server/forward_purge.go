@@ -7,9 +7,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -1,6 +1,6 @@
 package server
 
-import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 
 var (
 	// The field "address" is its URL. Without --read-only or --user-header, the URL contains the token that grants

@@ -14,9 +14,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/urllimit"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator/urllimit"
 )
 
 // httpServer is an HTTP server with a bound listener.
@@ -57,7 +57,7 @@ func listenError(app *cli.App, address string, err error) error {
 			example = ":" + address
 		}
 		return cli.Usagef("%s is %q, which is not a valid listen address; use HOST:PORT or :PORT, such as %s",
-			app.Source("listen"), output.Clean(address, output.MaxQuoted), example)
+			app.Source("listen"), render.Clean(address, render.MaxQuoted), example)
 	}
 
 	//nolint:errorlint // a wrapped error would be classified as a database connection error

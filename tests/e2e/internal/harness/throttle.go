@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // ThrottleSearch adapts a search of throttle.sql to a dialect. On PostgreSQL, it adds marks that skip nothing.

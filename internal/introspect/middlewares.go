@@ -1,0 +1,121 @@
+package introspect
+
+import (
+	"fmt"
+	"path"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Watermill's router has no accessor for its middlewares. This file reads its private list, and identifies each
+// middleware by the name and source file of its function.
+
+// CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a handler, except
+// Watermill's and this library's. newRouter must be the function message.NewRouter. It is not called; its source file
+// locates the directory of Watermill's middlewares.
+//
+// With an outbox, an outer middleware does not receive the messages that the handler returns. Package router lists
+// these names in its warning about that.
+func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
+	messageDir := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer()))
+	builtInDir := messageDir + "/router/middleware"
+
+	// The middlewares that could be read are returned together with an error.
+	list, err := readMiddlewares(router, handler)
+	for _, f := range list {
+		if f != nil && !isBuiltIn(f, builtInDir) {
+			names = append(names, describeFunc(f))
+		}
+	}
+
+	return names, err
+}
+
+// HasMiddlewares reports whether a *message.Router may apply a middleware to a handler, except those that package
+// router adds. It returns true if the handler or the middlewares are unknown.
+//
+// Without such a middleware, the stages assume that nothing changes a message on its way to the handler. An unknown
+// case must therefore count as true.
+func HasMiddlewares(router any, handler string) bool {
+	list, err := readMiddlewares(router, handler)
+	if err != nil {
+		return true
+	}
+	if handler == "" { // without its name, the handler's own middlewares cannot be found
+		return true
+	}
+
+	return slices.ContainsFunc(list, func(f *runtime.Func) bool {
+		return f == nil || !isFromRouterPackage(f)
+	})
+}
+
+// readMiddlewares returns the functions of the middlewares that apply to a handler: the router-level ones and its own.
+// An element is nil if the runtime cannot identify the function. It holds Watermill's own lock while it reads the list.
+func readMiddlewares(router any, handler string) (functions []*runtime.Func, err error) {
+	r := newFieldReader(router)
+	list := r.fieldOfKind("middlewares", reflect.Slice)
+	mu := fieldAs[*sync.RWMutex](r, "middlewaresLock")
+	if mu == nil || !list.IsValid() {
+		r.fail("it has no list of middlewares")
+		return nil, r.err
+	}
+
+	mu.RLock()
+	defer mu.RUnlock()
+
+	for i := range list.Len() {
+		r.root = list.Index(i) // the following paths start at this element
+		fn := r.fieldOfKind("Handler", reflect.Func)
+		owner := r.string("HandlerName")
+		isRouterLevel := r.bool("IsRouterLevel")
+		if fn.IsValid() && (isRouterLevel || owner == handler) {
+			functions = append(functions, runtime.FuncForPC(fn.Pointer()))
+		}
+	}
+
+	return functions, r.err
+}
+
+// describeFunc adds the position to a function's name, because a closure has no useful name.
+func describeFunc(f *runtime.Func) string {
+	// The compiler adds "-fm" to the name of a method value.
+	name, isMethod := strings.CutSuffix(path.Base(f.Name()), "-fm")
+	if isMethod { // a method value has no position
+		return name
+	}
+	file, line := f.FileLine(f.Entry())
+	return fmt.Sprintf("%s (%s:%d)", name, path.Base(file), line)
+}
+
+// isBuiltIn reports whether f is a middleware of Watermill or of this library. dir holds the source files
+// of Watermill's middlewares.
+func isBuiltIn(f *runtime.Func, dir string) bool {
+	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
+	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
+		isFromRouterPackage(f) ||
+		strings.HasPrefix(f.Name(), ModulePath+"/middleware.") ||
+		sourceDir(f) == dir ||
+		sourceDir(f) == libraryMiddlewareDir()
+}
+
+// libraryMiddlewareDir returns the directory of the source files of this library's package middleware.
+func libraryMiddlewareDir() string {
+	_, thisFile, _, _ := runtime.Caller(0)
+	return path.Join(path.Dir(thisFile), "../../middleware")
+}
+
+// isFromRouterPackage reports whether f is declared in this library's package router or routertest.
+func isFromRouterPackage(f *runtime.Func) bool {
+	return strings.HasPrefix(f.Name(), ModulePath+"/router.") ||
+		strings.HasPrefix(f.Name(), ModulePath+"/router/routertest.")
+}
+
+// sourceDir returns the directory of the source file that defines f.
+func sourceDir(f *runtime.Func) string {
+	file, _ := f.FileLine(f.Entry())
+	return path.Dir(file)
+}
