@@ -32,7 +32,6 @@ package dialect
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin, begin_keyless (mysql)
-//		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
 //		stored.sql: append (mysql), append_binary (postgres), append_one_binary (postgres), ledger (sqlite3)
 //	read or changed by
@@ -42,18 +41,18 @@ package dialect
 //		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview
 //		consumer.sql: find_former, has_former
 //		database.sql: notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: failures, list_dead, replay, replay_failures, replay_ledger (mysql), unstage
+//		dead.sql: failures, list_dead, replay_ledger (mysql), unstage
 //		failures.sql: dead_errors, failing_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres)
 //		find.sql: find_holder, find_message
 //		ignored.sql: delete_ignored_inbox_rows (sqlite3), drop_ignored (postgres, mysql)
 //		inbox.sql: begin (postgres), exists, faults (postgres, mysql), find_first, find_first_keyless (mysql), has_own_rows (postgres), has_tenant_keys, redirecting_trigger (postgres)
 //		inbox_cancel.sql: record
-//		inbox_erase.sql: erase_digests, inbox_consumers, insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
+//		inbox_erase.sql: erase_digests, find_messages, inbox_consumers, insert_stripped, record_listed, scan_attempts, scan_failures, scan_messages, scan_processed
 //		inbox_forget.sql: delete_inbox, page, writers (postgres)
 //		indexes.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql)
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
-//		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_leased (postgres)
+//		lifecycle.sql: count_by_topic, retry_leased (postgres)
 //		purge.sql: delete_inbox, delete_stripped, lock_stored, lock_stored_of, oldest_inbox
 //		registry.sql: with_inbox_rows
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
@@ -77,7 +76,7 @@ package dialect
 //		bulk.sql: begin_records, bury_records, find_records, forget_records, lock_records, requeue_records, unstage_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_handled, inbox_last, inbox_open, inbox_overview, inbox_previews, inbox_row
 //		database.sql: notices (postgres), row_security (postgres), sequence_warnings (postgres, mysql), tables (postgres), warnings (postgres)
-//		dead.sql: bury (mysql), consumers, discard_dead, failures, list_dead, replay, replay_failures, replay_ledger
+//		dead.sql: bury (mysql), consumers, discard_dead, failures, list_dead, replay_ledger
 //		digests.sql: content_without_digest, lock_idle, scan_dead, scan_retries, set_digest
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
 //		failures.sql: back_off, dead_errors, expired_leases, failing_errors
@@ -86,10 +85,10 @@ package dialect
 //		ignored.sql: delete_ignored_stored_rows (sqlite3), drop_ignored (postgres, mysql), read_history
 //		inbox.sql: find_dead_letter
 //		inbox_cancel.sql: cancel, lock, reschedule, unclaim
-//		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
+//		inbox_erase.sql: cancel_listed, erase, erase_listed, find_messages, insert_stripped (mysql), lock_available, payload, scan_messages
 //		inbox_forget.sql: delete_stored, lock_stored, page
 //		indexes.sql: drop_indexes (mysql), missing_indexes (mysql)
-//		lifecycle.sql: count_by_topic, count_retrying, delete_record, find_copies, find_record, find_unprocessed, lock_record, move_record, read_record, relabel_record, replace_message, requeue_record, retry_leased, set_must_run, update_record
+//		lifecycle.sql: count_by_topic, count_retrying, delete_record, find_copies, find_record, find_unprocessed, lock_record, move_record, read_record, relabel_record, replace_message, retry_leased, set_must_run, update_record
 //		overruns.sql: message_id
 //		poll.sql: poll
 //		purge.sql: copies, delete_expired, delete_inbox, delete_related, delete_related_failures (sqlite3), delete_retries, delete_stripped, lock_stored, lock_stored_of, oldest_inbox, oldest_stored, oldest_stored_of, remaining_dead, strip
@@ -105,16 +104,17 @@ package dialect
 //
 //	inserted by
 //		dead.sql: fail
+//		inbox_erase.sql: lock_failures
 //	read or changed by
 //		bulk.sql: forget_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_open
 //		database.sql: notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failure_count, failures, forget, replay_failures, uncount, uncount_last
+//		dead.sql: fail (mysql), failure_count, failures, forget, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		ignored.sql: drop_ignored (postgres, mysql), read_history
 //		inbox_cancel.sql: cancel (mysql)
-//		inbox_erase.sql: scan_failures
+//		inbox_erase.sql: delete_failures, find_messages, scan_failures
 //		indexes.sql: drop_indexes (mysql), missing_indexes (mysql)
 //		lifecycle.sql: failing_for, set_must_run
 //		purge.sql: delete_failures, delete_related (postgres, mysql), delete_related_failures (sqlite3), oldest_failure
