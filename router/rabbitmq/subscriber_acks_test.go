@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// broker is a fake that settles delivery tags like RabbitMQ and records protocol violations.
-type broker struct {
+// fakeBroker is a fake that settles delivery tags like RabbitMQ and records protocol violations.
+type fakeBroker struct {
 	mu          sync.Mutex
 	outstanding map[uint64]bool
 	acked       map[uint64]bool
@@ -22,16 +22,16 @@ type broker struct {
 	wrong       []uint64 // tags that the client used incorrectly
 }
 
-// newBroker returns a broker with n unacked deliveries.
-func newBroker(n int) *broker {
-	b := &broker{outstanding: map[uint64]bool{}, acked: map[uint64]bool{}, nacked: map[uint64]bool{}}
+// newFakeBroker returns a broker with n unacked deliveries.
+func newFakeBroker(n int) *fakeBroker {
+	b := &fakeBroker{outstanding: map[uint64]bool{}, acked: map[uint64]bool{}, nacked: map[uint64]bool{}}
 	for tag := range uint64(n) {
 		b.outstanding[tag+1] = true
 	}
 	return b
 }
 
-func (b *broker) Ack(tag uint64, multiple bool) error {
+func (b *fakeBroker) Ack(tag uint64, multiple bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -49,7 +49,7 @@ func (b *broker) Ack(tag uint64, multiple bool) error {
 	return nil
 }
 
-func (b *broker) Nack(tag uint64, multiple, _ bool) error {
+func (b *fakeBroker) Nack(tag uint64, multiple, _ bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if multiple {
@@ -59,9 +59,9 @@ func (b *broker) Nack(tag uint64, multiple, _ bool) error {
 	return nil
 }
 
-func (b *broker) Reject(tag uint64, requeue bool) error { return b.Nack(tag, false, requeue) }
+func (b *fakeBroker) Reject(tag uint64, requeue bool) error { return b.Nack(tag, false, requeue) }
 
-func (b *broker) take(tag uint64, settled map[uint64]bool) {
+func (b *fakeBroker) take(tag uint64, settled map[uint64]bool) {
 	if !b.outstanding[tag] {
 		b.wrong = append(b.wrong, tag)
 	}
@@ -80,7 +80,7 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 			nacks[tag] = rapid.IntRange(0, 3).Draw(t, "nack") == 0
 		}
 
-		b := newBroker(n)
+		b := newFakeBroker(n)
 		a := newAckBatcher(b, rapid.IntRange(1, 40).Draw(t, "window"))
 		handOver(a, n)
 
@@ -113,7 +113,7 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 // A4: a cumulative ack never covers a message that is still being handled.
 func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 	const n = 100
-	b := newBroker(n)
+	b := newFakeBroker(n)
 	a := newAckBatcher(b, 10)
 	handOver(a, n)
 
@@ -132,7 +132,7 @@ func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 
 // Consecutive acks are sent in one frame.
 func TestAcksAreBatched(t *testing.T) {
-	b := newBroker(1000)
+	b := newFakeBroker(1000)
 	a := &ackBatcher{channel: b, inFlightLimit: 1000, unfinished: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
 	handOver(a, 1000)
 
@@ -148,7 +148,7 @@ func TestAcksAreBatched(t *testing.T) {
 // An ack behind an unfinished message is delayed only briefly. Further acks do not extend that delay.
 func TestAcksBehindASlowMessageDoNotWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBroker(100)
+		b := newFakeBroker(100)
 		a := newAckBatcher(b, 1000)
 		defer a.close()
 

@@ -7,7 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
 )
 
 // natsGuard prevents a panic in watermill-nats, which closes the channel of a subscription without
@@ -17,7 +17,7 @@ import (
 // The guard ends the subscriptions only when no delivery is sending. It neither acks nor nacks, and the
 // router looks through it. All of its subscriptions end together.
 type natsGuard struct {
-	broker.Wrapper
+	traits.Wrapper
 	ending       context.Context
 	end          context.CancelFunc
 	shut, reopen func() // shut waits for the deliveries that are sending, and blocks later ones
@@ -36,7 +36,7 @@ func guardNATS(logger watermill.LoggerAdapter, create func(watermill.LoggerAdapt
 	if err != nil {
 		return nil, err
 	}
-	g := &natsGuard{Wrapper: broker.Wrapper{Subscriber: subscriber}, shut: sync.OnceFunc(sending.Lock), reopen: sync.OnceFunc(sending.Unlock)}
+	g := &natsGuard{Wrapper: traits.Wrapper{Subscriber: subscriber}, shut: sync.OnceFunc(sending.Lock), reopen: sync.OnceFunc(sending.Unlock)}
 	g.ending, g.end = context.WithCancel(context.Background())
 	return g, nil
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/transport"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // probeTests lists the tests that run the probes of package introspect on real types, by package.
@@ -91,12 +91,12 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 
 type unorderedSubscriber struct{ message.Subscriber }
 
-func (unorderedSubscriber) TransportProperties(string) transport.Properties {
-	return transport.Properties{Ordering: transport.Unordered}
+func (unorderedSubscriber) TransportProperties(string) public.Properties {
+	return public.Properties{Ordering: public.Unordered}
 }
 
 func TestMetricsDecoratorKeepsAStatement(t *testing.T) {
 	measured, err := metrics.NewPrometheusMetricsBuilder(prometheus.NewRegistry(), "", "").DecorateSubscriber(unorderedSubscriber{})
 	require.NoError(t, err)
-	require.Equal(t, broker.Unordered, broker.Inspect("orders", 0, measured).Ordering)
+	require.Equal(t, traits.Unordered, traits.Inspect("orders", 0, measured).Ordering)
 }

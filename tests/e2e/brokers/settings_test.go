@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -132,7 +132,7 @@ func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 
 			for _, s := range []message.Subscriber{subscriber, struct{ message.Subscriber }{subscriber}} {
 				var events []string
-				for _, line := range broker.Inspect("orders", 5, s).Warnings {
+				for _, line := range traits.Inspect("orders", 5, s).Warnings {
 					events = append(events, line.Name())
 				}
 				assert.ElementsMatch(t, want, events)

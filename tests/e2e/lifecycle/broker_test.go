@@ -11,7 +11,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
@@ -28,7 +28,7 @@ func newBroker() *broker {
 
 func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
-	if rescue := broker.OfferRescue(ctx); rescue != nil {
+	if rescue := traits.OfferRescue(ctx); rescue != nil {
 		rescue.EndScan()
 	}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -115,7 +115,7 @@ func TestB6_CountBeforeStartLeavesARedeliveryToTheStoredRetry(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		runs := a.countRuns()
-		a.fail(a.start(), msg("a"), msg("a", broker.RedeliveredKey, "true"))
+		a.fail(a.start(), msg("a"), msg("a", traits.RedeliveredKey, "true"))
 		require.EqualValues(t, 1, runs.Load())
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())

@@ -9,7 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -18,16 +18,16 @@ import (
 // limitedBroker has a delivery limit, and asks the router to rescue messages.
 type limitedBroker struct {
 	*broker
-	subscribed chan *broker.Rescue
+	subscribed chan *traits.Rescue
 }
 
 func newLimitedBroker(t *testing.T) limitedBroker {
-	return limitedBroker{newBroker(t), make(chan *broker.Rescue, 1)}
+	return limitedBroker{newBroker(t), make(chan *traits.Rescue, 1)}
 }
 
 func (b limitedBroker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	out, err := b.broker.Subscribe(ctx, topic)
-	b.subscribed <- broker.OfferRescue(ctx)
+	b.subscribed <- traits.OfferRescue(ctx)
 	return out, err
 }
 
