@@ -142,7 +142,7 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 
 var resultColumns = map[string]int{
 	"claim_bounded": 17, "claim_due_keys": 17, "claim_topics": 17, "claimable_keys": 1,
-	"inbox_open": 10, "outbox_open": 10, "inbox_failed": 10, "inbox_handled": 10,
+	"inbox_open": 11, "outbox_open": 11, "inbox_failed": 11, "inbox_handled": 11,
 }
 
 // backlogs returns a database whose statistics were taken on empty tables. Each queue has 3,000
