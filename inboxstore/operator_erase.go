@@ -9,6 +9,7 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -131,6 +132,7 @@ func (s *Store) newEraser(ctx context.Context, e inbox.Erasure, sources erasure.
 		visited:        map[messageRef]bool{},
 		derived:        map[messageRef]string{},
 		neededBySpared: map[messageRef]bool{},
+		hasDigestRow:   map[messageRef]bool{},
 		unattributed:   map[messageRef]bool{},
 	}
 }
@@ -173,6 +175,8 @@ type eraser struct {
 	// neededBySpared holds the inbox rows under the delivered IDs of spared "ID#DIGEST" rows, which are spared too.
 	// Such a row runs under the delivered ID, and would be skipped as a duplicate if that ID were erased.
 	neededBySpared map[messageRef]bool
+	// hasDigestRow holds the delivered IDs of all "ID#DIGEST" rows that the erasure has seen, whoever their tenant is.
+	hasDigestRow map[messageRef]bool
 
 	// unattributed holds the unfinished or dead messages whose tenant is unknown. They are not erased, although
 	// they may be the tenant's.
@@ -344,8 +348,8 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 		return err
 	}
 
-	// A spared "ID#DIGEST" row spares the message's own rows too, so it must be known first.
-	if r.erasure.FinishedOnly {
+	// An "ID#DIGEST" row that stays can need the message's own rows, so it must be known first.
+	if r.erasure.FinishedOnly || r.erasure.Tenant != "" {
 		if err := r.eraseDigestRows(ctx); err != nil {
 			return err
 		}
@@ -451,6 +455,10 @@ func (r *eraser) eraseDigestRows(ctx context.Context) error {
 		return err
 	}
 
+	for _, m := range found {
+		r.hasDigestRow[messageRef{consumer: m.consumer, id: r.erasure.MessageID}] = true
+	}
+
 	return r.eraseEach(ctx, found)
 }
 
@@ -533,6 +541,10 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 			m := messageRef{consumer: rowformat.Consumer(row.consumer), id: row.id}
 			if row.tenantIsUnknown && r.isInConsumerAndNotCaller(m) {
 				r.unattributed[m] = true
+				r.spareDeliveredID(m)
+			}
+			if delivered, ok := deliveredRef(m); ok {
+				r.hasDigestRow[delivered] = true
 			}
 		}
 
@@ -628,10 +640,34 @@ func (r *eraser) addToResult(m messageRef, plan erasePlan) {
 	if isSpared && plan.isCopy {
 		r.sourceOf(m.id).Retain()
 	}
-	if match := digestIDPattern.FindStringSubmatch(m.id); isSpared && match != nil {
-		r.neededBySpared[messageRef{consumer: m.consumer, id: match[1]}] = true
-		r.neededBySpared[messageRef{consumer: rowformat.DeadHookConsumer(m.consumer), id: match[1]}] = true
+	if isSpared || plan.unattributed {
+		r.spareDeliveredID(m)
 	}
+}
+
+// spareDeliveredID spares the inbox rows under the delivered ID of m, if m is an "ID#DIGEST" row and the erasure has
+// FinishedOnly. Without their digest, m would be skipped as a duplicate when it runs.
+func (r *eraser) spareDeliveredID(m messageRef) {
+	delivered, ok := deliveredRef(m)
+	if !ok || !r.erasure.FinishedOnly {
+		return
+	}
+
+	r.neededBySpared[delivered] = true
+	r.neededBySpared[messageRef{consumer: rowformat.DeadHookConsumer(m.consumer), id: delivered.id}] = true
+}
+
+// deliveredRef returns m under its delivered ID, and reports whether its own ID has the form "ID#DIGEST".
+func deliveredRef(m messageRef) (messageRef, bool) {
+	if !strings.Contains(m.id, "#") { // a scan asks for every row, and the pattern is much slower
+		return messageRef{}, false
+	}
+
+	match := digestIDPattern.FindStringSubmatch(m.id)
+	if match == nil {
+		return messageRef{}, false
+	}
+	return messageRef{consumer: m.consumer, id: match[1]}, true
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.

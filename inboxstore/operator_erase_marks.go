@@ -16,6 +16,8 @@ type inboxRowMarks struct {
 	stripped []messageRef
 	// digests lists the inbox rows that lose their digests.
 	digests []messageRef
+	// copies is like digests, for the rows of other consumers that the erasure does not select.
+	copies []messageRef
 }
 
 // addMessage adds the marks of one message. The rows of the plan must be locked, so that they have their origins.
@@ -76,7 +78,7 @@ func (m *inboxRowMarks) addTenantlessCopies(e inbox.Erasure, c *messageRows) {
 		// A stored row can hold a different message, which only the digest keeps from being skipped as a duplicate.
 		isStored := func(other fact) bool { return other.table == tableStored && other.Consumer == f.Consumer }
 		if !slices.ContainsFunc(c.allConsumers, isStored) {
-			m.digests = append(m.digests, messageRef{consumer: f.Consumer, id: c.id})
+			m.copies = append(m.copies, messageRef{consumer: f.Consumer, id: c.id})
 		}
 	}
 }
@@ -87,7 +89,10 @@ func (r *eraser) applyMarks(ctx context.Context, marks inboxRowMarks) error {
 		return err
 	}
 
-	_, err := r.execListed(ctx, "erase_digests", marks.digests)
+	// An "ID#DIGEST" row needs the digest too, like a stored row under the ID itself.
+	copies := slices.DeleteFunc(marks.copies, func(m messageRef) bool { return r.hasDigestRow[m] })
+
+	_, err := r.execListed(ctx, "erase_digests", slices.Concat(marks.digests, copies))
 	return err
 }
 

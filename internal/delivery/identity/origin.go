@@ -24,9 +24,12 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	consumer := r.Key.Consumer
 
 	// A message from the inbox already has its origin. Only KeyFromMessage can be outdated, because the process that
-	// stored the message may not have known that a middleware changes keys.
+	// stored the message may not have known that a middleware changes keys, or may have had no key function.
 	if d.Stored != nil {
-		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.KeyChanged.Load()
+		gainedKeyFunction := d.Stored.Key.IdempotencyKey == "" && resolver.IdempotencyKey != nil
+		if gainedKeyFunction || r.Changes.KeyChanged.Load() {
+			r.Details.KeyFromMessage = false
+		}
 		return r
 	}
 

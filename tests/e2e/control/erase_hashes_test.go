@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -128,9 +129,13 @@ func TestF5_ErasureRemovesTheDigestOfATenantlessCopy(t *testing.T) {
 		tenantless.buryWithDigest("m1", otherDigest)
 		tenantless.processWithDigest(tenantless.consumer, "m1", digest)
 
+		tenantless.consumer = "has a waiting message"
+		tenantless.postpone("m1#"+strings.Repeat("0", 26), "")
+		tenantless.processWithDigest(tenantless.consumer, "m1", digest)
+
 		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{})
 
 		withDigest := newBulkFixture(t, s).lines("SELECT consumer FROM inbox_messages WHERE digest IS NOT NULL ORDER BY consumer")
-		require.Equal(t, []string{"another payload", "another tenant", "has a dead message"}, withDigest)
+		require.Equal(t, []string{"another payload", "another tenant", "has a dead message", "has a waiting message"}, withDigest)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -137,4 +138,41 @@ func TestF5_ConsumerWithoutTenantsLeavesAnErasureComplete(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The row was stored while no tenant was possible. A key function has been added when its replay fails.
+func TestF5_NewKeyFunctionMakesAStoredTenantUnknown(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		broker := make(fake.Subscription)
+
+		startRejecting := func(t *testing.T, cfg router.SubscriberConfig) {
+			r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
+			require.NoError(t, err)
+
+			r.AddMiddleware(func(message.HandlerFunc) message.HandlerFunc {
+				return func(*message.Message) ([]*message.Message, error) {
+					return nil, middleware.Permanent(errors.New("bad signature"))
+				}
+			})
+			r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, cfg), func(*message.Message) error { return nil })
+			testutil.Run(t, r)
+		}
+
+		t.Run("without the function", func(t *testing.T) {
+			startRejecting(t, router.SubscriberConfig{})
+			deliverAcked(t, broker, message.NewMessage("rejected", []byte("{}")))
+			f.awaitState("rejected", inbox.StateDead)
+		})
+
+		broker = make(fake.Subscription)
+		tenantOf := func(msg *message.Message) (tenant, key string) { return msg.Metadata.Get("tenant"), "" }
+		_, err := inboxstore.New(f.work).ReplayDead(t.Context(), f.finding("rejected", inbox.StateDead).Seq)
+		require.NoError(t, err)
+
+		startRejecting(t, router.SubscriberConfig{IdempotencyKey: tenantOf})
+		f.awaitState("rejected", inbox.StateDead)
+
+		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Unattributed: 1})
+	})
 }

@@ -98,6 +98,19 @@ func TestF5_FinishedOnlySparesTheIDOfASparedMessage(t *testing.T) {
 	})
 }
 
+func TestF5_FinishedOnlySparesTheIDOfAMessageWithAnUnknownTenant(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		f.buryUnattributed("delivered#" + strings.Repeat("0", 26))
+		f.processWithDigest("audit", "delivered", 2)
+		before := f.dump("delivered")
+
+		f.erase(inbox.Erasure{Tenant: "acme", FinishedOnly: true}, inbox.EraseResult{Unattributed: 1})
+
+		require.Equal(t, before, f.dump("delivered"))
+	})
+}
+
 // The messages are canceled when the erasure reads them. One is pending again when it locks them.
 func TestF5_FinishedOnlyDecidesUnderTheLock(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
