@@ -131,16 +131,16 @@ SELECT payload FROM inbox_stored WHERE seq = $1;
 -- name: find_messages
 {whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE, COALESCE(m.digest, 0),
        m.message_id
-FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)} STRAIGHT_JOIN {message_ids}
+FROM {message_ids} STRAIGHT_JOIN {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = g.id
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
        o.due_at, o.finished_at, o.lease_until, k.now, o.erased_at IS NOT NULL, o.stripped, COALESCE(o.digest, 0), o.message_id
-FROM {queues} STRAIGHT_JOIN {message_ids}
+FROM {message_ids} STRAIGHT_JOIN {queues}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer AND o.message_id = g.id
 UNION ALL
 SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now, FALSE, FALSE, 0, f.message_id
-FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)} STRAIGHT_JOIN {message_ids}
+FROM {message_ids} STRAIGHT_JOIN {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = g.id
 ORDER BY 2, 4;
 

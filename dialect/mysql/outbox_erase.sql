@@ -63,10 +63,10 @@ SELECT min(message_id), max(message_id) FROM (
     ORDER BY message_id LIMIT $3) AS chunk;
 
 -- Selects the attempts of the topic $1, the message IDs $2 to $3, and the tenant $4. An empty tenant
--- matches any. The message IDs in the JSON array $5 are left out.
+-- matches any. The message IDs in the JSON array $5 are left out. DISTINCT makes the server parse that array only once.
 -- part: attempts
 box = 'outbox' AND name = $1 AND message_id BETWEEN $2 AND $3 AND (LENGTH($4) = 0 OR tenant_id = $4)
-    AND message_id NOT IN (SELECT id FROM JSON_TABLE($5, '$[*]' COLUMNS (id VARBINARY(255) PATH '$')) AS g)
+    AND message_id NOT IN (SELECT id FROM (SELECT DISTINCT id FROM JSON_TABLE($5, '$[*]' COLUMNS (id VARBINARY(255) PATH '$')) AS g) AS spared)
 
 -- Arguments: see the part named attempts.
 -- name: count_attempts

@@ -77,5 +77,5 @@ func TestA22_InspectLooksThroughWrappers(t *testing.T) {
 
 // D6: the name for the log does not come from an unknown String method, which can contain an address with a password.
 func TestD6_InspectNamesTheType(t *testing.T) {
-	assert.Equal(t, "transport.named", broker.Inspect("orders", 5, broker.NamedSubscriber("amqp://user:secret@host")).Name)
+	assert.Equal(t, "broker.named", broker.Inspect("orders", 5, broker.NamedSubscriber("amqp://user:secret@host")).Name)
 }

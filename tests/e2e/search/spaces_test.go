@@ -1,6 +1,8 @@
 package search_test
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"testing"
 
@@ -22,7 +24,10 @@ func TestE2_FilterOfASpaceIsNotIgnored(t *testing.T) {
 		out := outboxstore.New(work)
 
 		for _, name := range []string{"topic", "error"} {
-			assert.Contains(t, newOperator(b).replay(url.Values{"all": {"1"}, name: {" "}}).body, "no matching messages", name)
+			target := "/confirm?all=1&state=dead&action=replay&box=" + b.name + "&" + url.Values{name: {" "}}.Encode()
+			response := httptest.NewRecorder()
+			newOperator(b).handler.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), http.MethodGet, target, nil))
+			assert.Equal(t, http.StatusBadRequest, response.Code, name)
 		}
 
 		for _, f := range []inboxstore.DeadFilter{{Consumer: " "}, {Topic: " "}, {Error: " "}} {

@@ -104,7 +104,7 @@ func checkNewest(t *testing.T, b *box, count int) {
 			var seq, at int64
 			var state string
 			var other any
-			require.NoError(t, scan(&seq, &other, &other, &other, &state, &other, &other, &at, new(sql.NullInt64), new(bool)))
+			require.NoError(t, scan(&seq, &other, &other, &other, &state, &other, &other, &at, new(sql.NullInt64), new(bool), &other))
 			require.WithinDuration(t, time.Now().Add(-time.Hour), time.UnixMicro(at), 30*time.Minute)
 			numbers = append(numbers, int(seq-seqBase))
 			states = append(states, state)
