@@ -121,7 +121,7 @@ type Finding struct {
 	Erased bool
 	// InboxRowDeleted reports whether a processed or canceled inbox message has lost its deduplication
 	// record, for example to a purge, so that a redelivery would be handled again. Only Find sets it.
-	InboxRowDeleted bool
+	InboxRowDeleted bool `json:",omitempty"`
 	// Paused reports whether the message's consumer or outbox topic is paused. Blocked reports whether
 	// the message waits for another message with its ordering key. Both are set only for an unclaimed
 	// message that is due and has no failed attempts. The generated key of a paused backlog does not

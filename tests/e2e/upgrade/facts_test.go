@@ -152,7 +152,25 @@ func readFacts(t *testing.T, r release, db *database) []string {
 		}
 	}
 
+	reduceSecondRows(results["inbox list any"])
 	return flatten("", results)
+}
+
+// reduceSecondRows leaves only the number and ID of each further row that a message has in list. The current release
+// gives such a row the state that Find reports for its message, whereas the old release showed the row's own. The
+// results of Find and the lists of single states are compared in full.
+func reduceSecondRows(list any) {
+	rows, _ := list.(map[string]any)["messages"].([]any)
+
+	seen := map[[2]any]bool{}
+	for i, row := range rows {
+		fields := row.(map[string]any)
+		message := [2]any{fields["consumer"], fields["message_id"]}
+		if seen[message] {
+			rows[i] = map[string]any{"seq": fields["seq"], "message_id": fields["message_id"]}
+		}
+		seen[message] = true
+	}
 }
 
 // unstableFields depend on the current time, or are wording.
