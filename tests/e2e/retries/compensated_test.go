@@ -160,7 +160,7 @@ func TestB14_AcceptRejectsAnotherPayloadWithACompensatedID(t *testing.T) {
 
 		a.await("the other message", func() bool { return a.stored() == inboxstore.Stored{Dead: 1} })
 		require.Equal(t, []string{"a"}, a.deadPayloads())
-		require.Equal(t, []string{"b"}, a.effects.all())
+		require.Equal(t, []string{"b"}, a.finish())
 	})
 }
 
