@@ -42,7 +42,7 @@ type consumerRow struct {
 }
 
 // maxBacklogAge is how long a pending message may be due before the overview raises an alert. It equals the threshold
-// in docs/operations/alerts.yml.
+// in docs/monitoring/alerts.yml.
 const maxBacklogAge = time.Minute
 
 // Late reports whether a pending message that no pause or limit holds has been due for too long.

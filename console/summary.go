@@ -15,7 +15,7 @@ import (
 // consumer, or the outbox if its Consumer is empty.
 
 // maxPurgeLag is how far the purge of expired rows may be behind before the summary reports it. It equals the
-// threshold in docs/operations/alerts.yml.
+// threshold in docs/monitoring/alerts.yml.
 const maxPurgeLag = time.Hour
 
 // timeoutRemedy covers the usual causes of deliveries that time out before their handler.

@@ -37,8 +37,8 @@ var SQLite = Dialect{
 // connections as the library's guarantees require.
 //
 // For the limits of other pools, and of transactions at Repeatable Read or Serializable, see
-// docs/behavior/databases.md#pools-opened-without-mysqluow and
-// docs/behavior/databases.md#repeatable-read-and-serializable.
+// docs/behavior/database-limits.md#pools-opened-without-mysqluow and
+// docs/behavior/database-limits.md#repeatable-read-and-serializable.
 var MySQL = Dialect{
 	Name:         "mysql",
 	SQL:          embeddedDir("mysql"),

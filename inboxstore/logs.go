@@ -38,7 +38,7 @@ var (
 		Event:   "handle_timeout_exceeded",
 		Message: "Stored message ran longer than HandleTimeout",
 		Detail:  "The handler may be hung. It occupies a worker, and keeps any transaction open, until it returns.",
-		Remedy:  "Give its remote calls the message's context and a timeout, or raise HandleTimeout. See docs/operations/runbook.md#a-handler-hangs.",
+		Remedy:  "Give its remote calls the message's context and a timeout, or raise HandleTimeout. See docs/monitoring/runbook.md#a-handler-hangs.",
 	}
 	// Retries and replays need a handler for that topic on the subscriber from inboxstore.NewSubscriber.
 	logRetryTopicNotSubscribed = logline.Advisory{

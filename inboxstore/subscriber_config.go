@@ -20,7 +20,7 @@ import (
 //
 // On a router.Router, an unset field other than Consumer first takes its value from router.Config.Accepted, which
 // includes the router's logger, MeterProvider and CloseTimeout. A wrapper around the subscriber must pass on the context
-// of Subscribe for that. See docs/behavior/durable-inbox.md#where-configaccepted-applies.
+// of Subscribe for that. See docs/behavior/accepted-messages.md#where-configaccepted-applies.
 type SubscriberConfig struct {
 	// Consumer is the consumer whose messages are delivered. The messages are deduplicated under
 	// this name, regardless of the handler's name.
@@ -60,11 +60,11 @@ type SubscriberConfig struct {
 	//
 	// Any stored message that runs longer than HandleTimeout is logged, and shown in the console.
 	//
-	// Defaults to 30 minutes. See docs/behavior/durable-inbox.md#timeouts-and-redelivery.
+	// Defaults to 30 minutes. See docs/behavior/accepted-messages.md#timeouts-and-redelivery.
 	HandleTimeout time.Duration
 	// MinRetry and MaxRetry limit the exponential backoff after a nack or an expired lease.
 	//
-	// They default to 1 second and 5 minutes. See docs/behavior/durable-inbox.md#timeouts-and-redelivery.
+	// They default to 1 second and 5 minutes. See docs/behavior/accepted-messages.md#timeouts-and-redelivery.
 	MinRetry, MaxRetry time.Duration
 	// CloseTimeout is the graceful shutdown timeout: how long messages that are being handled can
 	// continue after the subscription ends. It never extends router.Config.CloseTimeout.

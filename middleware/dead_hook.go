@@ -31,7 +31,7 @@ import (
 //
 // docs/behavior/dead-letters.md#when-the-hook-commits-twice lists the cases in which the hook can
 // commit twice. A joined handler's hook has a separate transaction, which can block the
-// subscription; see docs/behavior/integrations.md#watermill-sql-transactions.
+// subscription; see docs/behavior/middlewares-and-wrappers.md#watermill-sql-transactions.
 //
 // If the hook fails, panics or times out, the transaction is rolled back and the message is not
 // dead. The message is delivered again with backoff, until its handler or the hook succeeds.

@@ -64,7 +64,7 @@
 //
 // The stores of packages inboxstore and outboxstore implement the store interfaces of this package.
 // [InboxStore] and [Stager] can also be implemented by an application. A type satisfies the other
-// interfaces only by embedding a store; see docs/behavior/integrations.md#store-wrappers.
+// interfaces only by embedding a store; see docs/behavior/middlewares-and-wrappers.md#store-wrappers.
 package middleware
 
 // Where to start reading

@@ -35,7 +35,7 @@ type PublisherConfig struct {
 	// AutoCommit makes Publish insert its messages in one new transaction if none of their contexts
 	// has a transaction. In a handler or a Do callback, a message without that context still fails
 	// with [uow.ErrNoTransaction], except in a dry run. See
-	// docs/behavior/outbox.md#publishing-with-or-without-a-transaction.
+	// docs/behavior/outgoing-messages.md#publishing-with-or-without-a-transaction.
 	AutoCommit bool
 	// SeparateInDryRun makes Publish commit every message in a separate transaction while the pool has an
 	// ambient database with [uow.DryRun]. By default, Publish does that only after the handler has written to that

@@ -64,7 +64,7 @@ func (r *Router) Live() error {
 // Ready returns within 2 seconds, or when ctx is canceled. Concurrent calls share their checks.
 // Ready logs a line whenever its result changes.
 //
-// docs/behavior/production.md#readiness describes what the database and broker checks can detect.
+// docs/behavior/startup-and-upkeep.md#readiness describes what the database and broker checks can detect.
 func (r *Router) Ready(ctx context.Context) error {
 	if err := r.checkState(); err != nil {
 		return r.recordReadiness(err)

@@ -13,7 +13,7 @@ import (
 //
 // A wrapper must embed one of them, or this interface. The router calls the exported methods of this
 // interface on the wrapper, and everything else on the store itself. A wrapper must therefore not
-// change the keys that it passes on. See docs/behavior/integrations.md#store-wrappers.
+// change the keys that it passes on. See docs/behavior/middlewares-and-wrappers.md#store-wrappers.
 type Inbox interface {
 	middleware.ChainInbox
 	inboxstore.Acceptor

@@ -17,7 +17,7 @@ import (
 func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	wanted := map[string]bool{}
 	for _, file := range []string{"dashboard.json", "alerts.yml"} {
-		text, err := os.ReadFile("../../docs/operations/" + file)
+		text, err := os.ReadFile("../../docs/monitoring/" + file)
 		require.NoError(t, err)
 		names := regexp.MustCompile(`\bwatermill_inbox_\w+`).FindAllString(string(text), -1)
 		require.Greater(t, len(names), 8, file)

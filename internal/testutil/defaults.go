@@ -204,7 +204,7 @@ func (v Defaults) compare(t testing.TB, page, full, given string) {
 }
 
 // Pages returns the text of each manual page that matches the glob pattern, keyed by path. The pattern
-// is relative to docs, docs/behavior and docs/operations.
+// is relative to docs, docs/behavior and docs/monitoring.
 func Pages(t testing.TB, pattern string) map[string]string {
 	root, err := os.Getwd()
 	require.NoError(t, err)
@@ -217,7 +217,7 @@ func Pages(t testing.TB, pattern string) map[string]string {
 	}
 
 	found := map[string]string{}
-	for _, directory := range []string{"docs", filepath.Join("docs", "behavior"), filepath.Join("docs", "operations")} {
+	for _, directory := range []string{"docs", filepath.Join("docs", "behavior"), filepath.Join("docs", "monitoring")} {
 		names, err := filepath.Glob(filepath.Join(root, directory, pattern))
 		require.NoError(t, err)
 

@@ -46,7 +46,7 @@ func TestEveryAlertHasAFiringAndAQuietCase(t *testing.T) {
 	var rules struct {
 		Groups []struct{ Rules []struct{ Alert string } }
 	}
-	decodeFile(t, "docs/operations/alerts.yml", &rules)
+	decodeFile(t, "docs/monitoring/alerts.yml", &rules)
 	require.NotEmpty(t, rules.Groups)
 
 	for _, group := range rules.Groups {
@@ -67,7 +67,7 @@ func TestDashboardListsServicesWithOneStore(t *testing.T) {
 			}
 		}
 	}
-	decodeFile(t, "docs/operations/dashboard.json", &dashboard)
+	decodeFile(t, "docs/monitoring/dashboard.json", &dashboard)
 
 	queries := map[string]any{}
 	for _, variable := range dashboard.Templating.List {

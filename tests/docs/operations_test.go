@@ -13,7 +13,7 @@ import (
 
 // Every alert has a description and links to its runbook section. The runbook lists no other alerts.
 func TestAlertsAreInTheRunbook(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs/operations/alerts.yml"))
+	text, err := os.ReadFile(filepath.Join(root, "docs/monitoring/alerts.yml"))
 	require.NoError(t, err)
 
 	var rules struct {
@@ -32,10 +32,10 @@ func TestAlertsAreInTheRunbook(t *testing.T) {
 		require.NotEmpty(t, rule.Expr, rule.Alert)
 		require.NotEmpty(t, rule.Annotations["summary"], rule.Alert)
 		require.Contains(t, []string{"page", "ticket"}, rule.Labels["severity"], rule.Alert)
-		require.Equal(t, "docs/operations/runbook.md#"+strings.ToLower(rule.Alert), rule.Annotations["runbook"])
+		require.Equal(t, "docs/monitoring/runbook.md#"+strings.ToLower(rule.Alert), rule.Annotations["runbook"])
 	}
 
-	runbook, err := os.ReadFile(filepath.Join(root, "docs/operations/runbook.md"))
+	runbook, err := os.ReadFile(filepath.Join(root, "docs/monitoring/runbook.md"))
 	require.NoError(t, err)
 
 	var parts []string

@@ -18,7 +18,7 @@ func TestRecipesShowTheTestedCode(t *testing.T) {
 		{"throttling.md", "Pause after a 429", "throttle/cooldown_recipe_test.go"},
 		{"scheduling-recipes.md", "Debouncing", "postgres/debounce_recipe_test.go"},
 		{"scheduling-recipes.md", "Schedules that users create", "postgres/user_schedules_recipe_test.go"},
-		{"migration-recipes.md", "A library that owns the router", "postgres/library_router_recipe_test.go"},
+		{"adoption-recipes.md", "A library that owns the router", "postgres/library_router_recipe_test.go"},
 	} {
 		source, err := os.ReadFile(filepath.Join(root, "tests/e2e", recipe.file))
 		require.NoError(t, err)

@@ -23,7 +23,7 @@ func TestSearchTermsAreHeadings(t *testing.T) {
 		"poison message":       "retries.md",
 		"graceful shutdown":    "production.md",
 		"connection pool":      "production.md",
-		"admin UI":             "operating.md",
+		"admin UI":             "console-and-cli.md",
 	} {
 		text, err := os.ReadFile(filepath.Join(root, "docs", page))
 		require.NoError(t, err)

@@ -3,7 +3,7 @@
 //
 // It is a separate package so that only its users link watermill-sql.
 //
-// For the limits, which apply to watermill-sql v3 and v4, see docs/behavior/integrations.md#watermill-sql-transactions.
+// For the limits, which apply to watermill-sql v3 and v4, see docs/behavior/middlewares-and-wrappers.md#watermill-sql-transactions.
 package wmsqluow
 
 import (

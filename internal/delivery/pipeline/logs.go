@@ -6,7 +6,7 @@ var logPausedUnacked = logline.Advisory{
 	Event:   "paused_message_unacked",
 	Message: "WARNING: a paused message stays unacknowledged",
 	Detail:  "The message cannot be stored in the inbox. During a long pause, the broker can drop or dead-letter it, for example at its delivery limit. GoChannel loses it at shutdown.",
-	Remedy:  "Keep the pause short. See docs/operating.md#where-messages-wait for the settings that let the inbox store paused messages.",
+	Remedy:  "Keep the pause short. See docs/console-and-cli.md#where-messages-wait for the settings that let the inbox store paused messages.",
 }
 
 var logPausedStored = logline.Info{

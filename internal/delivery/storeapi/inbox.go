@@ -304,7 +304,7 @@ func ValidateWrapper(store SealedDedup) error {
 	}
 
 	return fmt.Errorf("the inbox store %T has the method %s, which the library never calls; "+
-		"remove or rename it, and see docs/behavior/integrations.md#store-wrappers", store, method)
+		"remove or rename it, and see docs/behavior/middlewares-and-wrappers.md#store-wrappers", store, method)
 }
 
 // FindDedup is like [DedupOf] for a middleware.InboxStore, which an application can implement. It returns false if

@@ -86,7 +86,7 @@ func TestReferenceMetrics(t *testing.T) {
 	slices.Sort(c.lines)
 
 	var page reference.Page
-	page.Add("# Metrics and spans", "See [operating](../operating.md) for the setup, and the [runbook](../operations/runbook.md) for alerts.")
+	page.Add("# Metrics and spans", "See [console and CLI](../console-and-cli.md) for the setup, and the [runbook](../monitoring/runbook.md) for alerts.")
 
 	page.Add("## Metrics",
 		"The alerts and the dashboard need `go.opentelemetry.io/otel/exporters/prometheus` v0.61 or later, with its default translation strategy. "+

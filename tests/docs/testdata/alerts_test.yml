@@ -1,6 +1,6 @@
-# Unit tests of docs/operations/alerts.yml, in the format of "promtool test rules". TestAlertRules runs them.
+# Unit tests of docs/monitoring/alerts.yml, in the format of "promtool test rules". TestAlertRules runs them.
 # A series has one sample per minute: "0+1x30" counts from 0 to 30, "5x30" stays at 5, and "stale" ends the series.
-rule_files: [../../../docs/operations/alerts.yml]
+rule_files: [../../../docs/monitoring/alerts.yml]
 evaluation_interval: 1m
 
 tests:
@@ -17,7 +17,7 @@ tests:
           - exp_labels: {severity: page, job: shop, router: eu}
             exp_annotations:
               summary: Outbox messages of shop (router eu) are not being published; the oldest has been due for 2m 0s.
-              runbook: docs/operations/runbook.md#watermillinboxoutboxstuck
+              runbook: docs/monitoring/runbook.md#watermillinboxoutboxstuck
 
   - name: a topic alerts only if none of its messages is published
     interval: 1m
@@ -36,11 +36,11 @@ tests:
           - exp_labels: {severity: page, job: shop, topic: down}
             exp_annotations:
               summary: Every attempt of shop to publish to down is failing.
-              runbook: docs/operations/runbook.md#watermillinboxoutboxfailing
+              runbook: docs/monitoring/runbook.md#watermillinboxoutboxfailing
           - exp_labels: {severity: page, job: shop, topic: unknown}
             exp_annotations:
               summary: Every attempt of shop to publish to unknown is failing.
-              runbook: docs/operations/runbook.md#watermillinboxoutboxfailing
+              runbook: docs/monitoring/runbook.md#watermillinboxoutboxfailing
 
   - name: unclassified errors alert only if they continue
     interval: 1m
@@ -55,7 +55,7 @@ tests:
           - exp_labels: {severity: ticket, job: shop, topic: orders}
             exp_annotations:
               summary: Messages that shop publishes to orders keep failing for an unknown reason.
-              runbook: docs/operations/runbook.md#watermillinboxoutboxretrying
+              runbook: docs/monitoring/runbook.md#watermillinboxoutboxretrying
 
   - name: overdue stored messages alert, unless their consumer is paused
     interval: 1m
@@ -73,7 +73,7 @@ tests:
           - exp_labels: {severity: page, job: shop, consumer: billing}
             exp_annotations:
               summary: Consumer billing is not handling its accepted messages or retries; the oldest has been due for 2m 0s.
-              runbook: docs/operations/runbook.md#watermillinboxacceptedstuck
+              runbook: docs/monitoring/runbook.md#watermillinboxacceptedstuck
 
   - name: a pause alerts after an hour
     interval: 1m
@@ -88,7 +88,7 @@ tests:
           - exp_labels: {severity: ticket, job: shop, consumer: billing}
             exp_annotations:
               summary: Consumer billing has been paused for over an hour.
-              runbook: docs/operations/runbook.md#watermillinboxconsumerpaused
+              runbook: docs/monitoring/runbook.md#watermillinboxconsumerpaused
 
   - name: one of two services is down for hours, and then starts again
     interval: 1m
@@ -106,14 +106,14 @@ tests:
           - exp_labels: {severity: page, job: shop}
             exp_annotations:
               summary: No process of shop reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
       - alertname: WatermillInboxNoDepth
         eval_time: 179m
         exp_alerts:
           - exp_labels: {severity: page, job: shop}
             exp_annotations:
               summary: No process of shop reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
       - {alertname: WatermillInboxNoDepth, eval_time: 180m, exp_alerts: []}
 
   - name: a service that has no counters yet is removed with its targets
@@ -129,14 +129,14 @@ tests:
           - exp_labels: {severity: page, job: shop}
             exp_annotations:
               summary: No process of shop reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
       - alertname: WatermillInboxNoDepth
         eval_time: 69m
         exp_alerts:
           - exp_labels: {severity: page, job: shop}
             exp_annotations:
               summary: No process of shop reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
       - {alertname: WatermillInboxNoDepth, eval_time: 71m, exp_alerts: []}
 
   - name: one of two routers of a job is down
@@ -151,7 +151,7 @@ tests:
           - exp_labels: {severity: page, job: shop, router: eu}
             exp_annotations:
               summary: No process of shop (router eu) reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
 
   - name: a running service cannot read its database
     interval: 1m
@@ -167,14 +167,14 @@ tests:
           - exp_labels: {severity: page, job: shop}
             exp_annotations:
               summary: No process of shop reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
       - alertname: WatermillInboxNoDepth
         eval_time: 120m
         exp_alerts:
           - exp_labels: {severity: page, job: shop}
             exp_annotations:
               summary: No process of shop reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
 
   - name: no service has ever reported
     interval: 1m
@@ -188,7 +188,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: No process of any service reports its backlog; the database is unavailable or the service is down.
-              runbook: docs/operations/runbook.md#watermillinboxnodepth
+              runbook: docs/monitoring/runbook.md#watermillinboxnodepth
 
   - name: a lost replica, a short restart and a foreign job do not alert
     interval: 1m
@@ -234,7 +234,7 @@ tests:
           - exp_labels: {severity: page, job: shop, consumer: billing}
             exp_annotations:
               summary: A handler of billing committed its transaction itself and then failed; the rest of its work will never run.
-              runbook: docs/operations/runbook.md#watermillinboxworklost
+              runbook: docs/monitoring/runbook.md#watermillinboxworklost
       - {alertname: WatermillInboxWorkLost, eval_time: 70m, exp_alerts: []}
 
   - name: a handler alerts if more than a fifth of its runs fail
@@ -254,7 +254,7 @@ tests:
           - exp_labels: {severity: page, job: shop, consumer: billing}
             exp_annotations:
               summary: More than 20% of the handler runs of billing fail.
-              runbook: docs/operations/runbook.md#watermillinboxhandlerfailing
+              runbook: docs/monitoring/runbook.md#watermillinboxhandlerfailing
 
   - name: dead messages count once, although each replica reports them
     interval: 1m
@@ -270,7 +270,7 @@ tests:
           - exp_labels: {severity: ticket, job: shop, consumer: billing}
             exp_annotations:
               summary: Consumer billing has 2 dead messages.
-              runbook: docs/operations/runbook.md#watermillinboxdeadmessages
+              runbook: docs/monitoring/runbook.md#watermillinboxdeadmessages
 
   - name: dead outbox messages alert, and pending ones do not
     interval: 1m
@@ -285,7 +285,7 @@ tests:
           - exp_labels: {severity: ticket, job: shop}
             exp_annotations:
               summary: The outbox of shop has 2 dead messages.
-              runbook: docs/operations/runbook.md#watermillinboxoutboxdeadmessages
+              runbook: docs/monitoring/runbook.md#watermillinboxoutboxdeadmessages
 
   - name: a lost lease alerts for 15 minutes
     interval: 1m
@@ -300,11 +300,11 @@ tests:
           - exp_labels: {severity: ticket, job: shop, topic: orders}
             exp_annotations:
               summary: A lease for orders expired; a message may have been published or handled twice.
-              runbook: docs/operations/runbook.md#watermillinboxleaselost
+              runbook: docs/monitoring/runbook.md#watermillinboxleaselost
           - exp_labels: {severity: ticket, job: shop, consumer: billing}
             exp_annotations:
               summary: A lease for billing expired; a message may have been published or handled twice.
-              runbook: docs/operations/runbook.md#watermillinboxleaselost
+              runbook: docs/monitoring/runbook.md#watermillinboxleaselost
       - {alertname: WatermillInboxLeaseLost, eval_time: 25m, exp_alerts: []}
 
   - name: a late purge of either table alerts
@@ -321,8 +321,8 @@ tests:
           - exp_labels: {severity: ticket, job: shop}
             exp_annotations:
               summary: The purge of shop is 2h 0m 0s behind; its tables are growing.
-              runbook: docs/operations/runbook.md#watermillinboxpurgebehind
+              runbook: docs/monitoring/runbook.md#watermillinboxpurgebehind
           - exp_labels: {severity: ticket, job: stock}
             exp_annotations:
               summary: The purge of stock is 2h 0m 0s behind; its tables are growing.
-              runbook: docs/operations/runbook.md#watermillinboxpurgebehind
+              runbook: docs/monitoring/runbook.md#watermillinboxpurgebehind

@@ -263,7 +263,7 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 	}
 }
 
-// guidePublisher is the publisher of docs/migrating.md.
+// guidePublisher is the publisher of docs/adopting.md.
 func (f *fixture) guidePublisher() message.Publisher {
 	return outboxstore.New(f.work).Publisher(outboxstore.PublisherConfig{AutoCommit: true, SeparateInDryRun: true})
 }

@@ -20,7 +20,7 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 		timeout := ackTimeout
 		if name == "nats" {
 			// The server's deadline also runs while a delivery waits in the client. If the process stalls for
-			// half of it, a redelivery can run the handler during the backoff; see docs/behavior/retries.md.
+			// half of it, a redelivery can run the handler during the backoff; see docs/behavior/attempts.md.
 			timeout = 10 * time.Second
 		}
 

@@ -210,7 +210,7 @@ func requireAttempts(ctx context.Context, s service, id string) {
 var failuresPageEnd = regexp.MustCompile("waits for the lock X at record supremum pseudo-record of index PRIMARY on (`\\w+`\\.)?`?inbox_failures`?$")
 
 // failUnlessPageEndIsLocked postpones and buries a message. It allows Postpone to time out on [failuresPageEnd],
-// and on no other lock. See docs/behavior/databases.md#repeatable-read-and-serializable.
+// and on no other lock. See docs/behavior/database-limits.md#repeatable-read-and-serializable.
 func failUnlessPageEndIsLocked(log *lockWaitLog) step {
 	return func(ctx context.Context, s service, id string) {
 		// The log polls, so it can miss a wait. The lock is still held, so another call waits again.
@@ -317,7 +317,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 		do          step
 		rows        int  // of the message in inbox_stored, after the commit
 		slow        bool // Erase first waits for the caller's lock
-		gap         bool // locks a gap among the attempts or pauses; see docs/behavior/databases.md#repeatable-read-and-serializable
+		gap         bool // locks a gap among the attempts or pauses; see docs/behavior/database-limits.md#repeatable-read-and-serializable
 		pageSplit   bool // locks a failure count, so a page split can lock the gap at the end of its page
 		mariaDBOnly bool // MySQL locks the gap of the row that the failed INSERT had added
 	}{

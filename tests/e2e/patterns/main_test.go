@@ -54,7 +54,7 @@ type pattern struct {
 	event, ours, strict string
 	// rejected is our result if the router rejects the event by default. ours is then the result after accepting it.
 	rejected string
-	// guide is a phrase of docs/migrating.md that asks for a change which the program has made.
+	// guide is a phrase of docs/adopting.md that asks for a change which the program has made.
 	guide string
 }
 
@@ -121,10 +121,10 @@ func TestPatterns(t *testing.T) {
 }
 
 func TestGuideCoversEveryDifference(t *testing.T) {
-	guide := string(must(os.ReadFile("../../../docs/migrating.md")))
+	guide := string(must(os.ReadFile("../../../docs/adopting.md")))
 	_, table, _ := strings.Cut(guide, "## What changes")
 	table, _, _ = strings.Cut(table, "\n## ")
-	guide += string(must(os.ReadFile("../../../docs/migration-recipes.md")))
+	guide += string(must(os.ReadFile("../../../docs/adoption-recipes.md")))
 	for _, p := range patterns() {
 		if _, event, _ := strings.Cut(p.event, ":"); p.verdict == reported {
 			require.Contains(t, table, "`"+event+"`", "%s: What changes has no row for %s", p.name, event)

@@ -22,7 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The next function is quoted in docs/migration-recipes.md#a-library-that-owns-the-router.
+// The next function is quoted in docs/adoption-recipes.md#a-library-that-owns-the-router.
 
 // runLibrary must block until the library's router has stopped, and stop it when ctx is canceled.
 func runBoth(ctx context.Context, r *router.Router, runLibrary func(context.Context) error) error {

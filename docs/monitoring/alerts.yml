@@ -9,7 +9,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Outbox messages of {{ $labels.job }}{{ with $labels.router }} (router {{ . }}){{ end }} are not being published; the oldest has been due for {{ $value | humanizeDuration }}.
-          runbook: docs/operations/runbook.md#watermillinboxoutboxstuck
+          runbook: docs/monitoring/runbook.md#watermillinboxoutboxstuck
 
       # A failure that is not counted can reset the message's due time, so oldest_age may not reveal it.
       - alert: WatermillInboxOutboxFailing
@@ -21,7 +21,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Every attempt of {{ $labels.job }}{{ with $labels.router }} (router {{ . }}){{ end }} to publish to {{ $labels.topic }} is failing.
-          runbook: docs/operations/runbook.md#watermillinboxoutboxfailing
+          runbook: docs/monitoring/runbook.md#watermillinboxoutboxfailing
 
       # In a partial outage, the topic's other messages are published, and none is dead for hours.
       - alert: WatermillInboxOutboxRetrying
@@ -30,7 +30,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Messages that {{ $labels.job }} publishes to {{ $labels.topic }} keep failing for an unknown reason.
-          runbook: docs/operations/runbook.md#watermillinboxoutboxretrying
+          runbook: docs/monitoring/runbook.md#watermillinboxoutboxretrying
 
       # A throttled consumer's backlog also raises this alert. Give that consumer a separate rule with the longest
       # acceptable wait. Do not suppress the alert whenever the consumer reaches a limit,
@@ -43,7 +43,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Consumer {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} is not handling its accepted messages or retries; the oldest has been due for {{ $value | humanizeDuration }}.
-          runbook: docs/operations/runbook.md#watermillinboxacceptedstuck
+          runbook: docs/monitoring/runbook.md#watermillinboxacceptedstuck
 
       - alert: WatermillInboxConsumerPaused
         expr: max by (job, router, consumer) (watermill_inbox_paused) == 1
@@ -51,7 +51,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Consumer {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} has been paused for over an hour.
-          runbook: docs/operations/runbook.md#watermillinboxconsumerpaused
+          runbook: docs/monitoring/runbook.md#watermillinboxconsumerpaused
 
       # A service that is down has no series, so the rule expects every router that has reported within the last hour.
       # After that hour, the line with ALERTS keeps the alert active while all of the job's targets are down.
@@ -73,14 +73,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: No process of {{ or $labels.job "any service" }}{{ with $labels.router }} (router {{ . }}){{ end }} reports its backlog; the database is unavailable or the service is down.
-          runbook: docs/operations/runbook.md#watermillinboxnodepth
+          runbook: docs/monitoring/runbook.md#watermillinboxnodepth
 
       - alert: WatermillInboxWorkLost
         expr: sum by (job, router, consumer) (increase(watermill_inbox_abandon_refused_total[1h])) > 0
         labels: {severity: page}
         annotations:
           summary: A handler of {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} committed its transaction itself and then failed; the rest of its work will never run.
-          runbook: docs/operations/runbook.md#watermillinboxworklost
+          runbook: docs/monitoring/runbook.md#watermillinboxworklost
 
       - alert: WatermillInboxHandlerFailing
         expr: >-
@@ -90,21 +90,21 @@ groups:
         labels: {severity: page}
         annotations:
           summary: More than 20% of the handler runs of {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} fail.
-          runbook: docs/operations/runbook.md#watermillinboxhandlerfailing
+          runbook: docs/monitoring/runbook.md#watermillinboxhandlerfailing
 
       - alert: WatermillInboxDeadMessages
         expr: max by (job, router, consumer) (watermill_inbox_stored_depth{state="dead"}) > 0
         labels: {severity: ticket}
         annotations:
           summary: "Consumer {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} has {{ $value }} dead messages."
-          runbook: docs/operations/runbook.md#watermillinboxdeadmessages
+          runbook: docs/monitoring/runbook.md#watermillinboxdeadmessages
 
       - alert: WatermillInboxOutboxDeadMessages
         expr: max by (job, router) (watermill_inbox_outbox_depth{state="dead"}) > 0
         labels: {severity: ticket}
         annotations:
           summary: "The outbox of {{ $labels.job }}{{ with $labels.router }} (router {{ . }}){{ end }} has {{ $value }} dead messages."
-          runbook: docs/operations/runbook.md#watermillinboxoutboxdeadmessages
+          runbook: docs/monitoring/runbook.md#watermillinboxoutboxdeadmessages
 
       - alert: WatermillInboxLeaseLost
         expr: >-
@@ -113,7 +113,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: A lease for {{ $labels.topic }}{{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} expired; a message may have been published or handled twice.
-          runbook: docs/operations/runbook.md#watermillinboxleaselost
+          runbook: docs/monitoring/runbook.md#watermillinboxleaselost
 
       # The threshold must exceed Retention.Every, which is 5 minutes by default.
       - alert: WatermillInboxPurgeBehind
@@ -124,4 +124,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The purge of {{ $labels.job }}{{ with $labels.router }} (router {{ . }}){{ end }} is {{ $value | humanizeDuration }} behind; its tables are growing.
-          runbook: docs/operations/runbook.md#watermillinboxpurgebehind
+          runbook: docs/monitoring/runbook.md#watermillinboxpurgebehind
