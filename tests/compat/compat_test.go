@@ -1,5 +1,5 @@
 // Package compat tests that this release can open the data of earlier releases. The databases in testdata were written
-// by those releases (see tests/internal/compat/fill) and are listed in docs/upgrade-notes.md#formats-by-commit.
+// by those releases (see tests/internal/compat/fill) and are listed in tests/compat/README.md.
 package compat
 
 import (

@@ -7,7 +7,7 @@
 // parts.sql file contains their SQL equivalents. Do not encode further state in consumer names or
 // in last_error.
 //
-// Each row format adds to the previous one. docs/upgrade-notes.md#formats-by-commit lists their commits.
+// Each row format adds to the previous one. tests/compat/README.md lists their commits.
 //
 //  1. Retry queues, the originals of edited messages, and the markers of renamed consumers.
 //  2. A delivery header with the message's origin, keys and Kafka position. Records of dead hooks, and

@@ -1,6 +1,6 @@
 // Command fill fills an empty database with messages in every state, through the library's API, and prints it as SQL.
 // Run it at a release commit to generate the files in tests/compat/testdata, which every later release must open.
-// Each directory there is named after the release that filled it; see docs/upgrade-notes.md#formats-by-commit.
+// Each directory there is named after the release that filled it; see tests/compat/README.md.
 //
 //	go run ./tests/internal/compat/fill sqlite > schema-1.sqlite.sql
 //	go run ./tests/internal/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
@@ -12,7 +12,7 @@
 //	go run ./tests/internal/compat/fill/*.go -backlog 'USER@tcp(HOST:PORT)/DATABASE' > mariadb.sql   # needs mariadb-dump
 //
 // The fills -controls, -identities and -rewrites use middlewares that change IDs, so they run only up to release H
-// of docs/upgrade-notes.md.
+// of tests/compat/README.md.
 //
 // The fills read the tables, so they depend on the schema. To regenerate an existing dump, take tests/internal/compat
 // from the commit that added the dump, and copy it into a checkout of the dump's release. Delete the files in fill

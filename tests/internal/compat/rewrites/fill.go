@@ -19,7 +19,7 @@ import (
 // pausedConsumers lists the consumers that Fill leaves paused.
 var pausedConsumers = []string{renaming, keeping, deriving}
 
-// Fill stores the samples in empty tables. Run it with release H of docs/upgrade-notes.md. It leaves a router
+// Fill stores the samples in empty tables. Run it with release H of tests/compat/README.md. It leaves a router
 // running, so that the dump has the rows of a process that has crashed.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
