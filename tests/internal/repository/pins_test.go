@@ -27,6 +27,6 @@ func TestNoModulePinsACommit(t *testing.T) {
 
 	pin := regexp.MustCompile(`github\.com/watermill-inbox/\S+\s+v\S+\d{14}-[0-9a-f]{12}`)
 	for _, file := range files {
-		assert.Empty(t, pin.FindString(read(file)), `%s pins a commit of this repository; see "Modules" in ARCHITECTURE.md`, file)
+		assert.Empty(t, pin.FindString(read(file)), `%s pins a commit of this repository; see "Modules" in CONTRIBUTING.md`, file)
 	}
 }
