@@ -193,8 +193,36 @@ func (p RetryPolicy) backoffBeyondLimit(attempts int) time.Duration {
 	return timeutil.Doubled(time.Second, longest, extraAttempts)
 }
 
-// RetryAfter returns the retry delay that err requests through a [backoff.RetryAfterError], or 0 if
-// it requests none.
+// RetryIn returns err with the request to retry its message after d, instead of after the usual backoff.
+//
+// The result has the same text as err and matches it in [errors.Is]. RetryIn returns nil if err is nil, and err itself
+// unless d is positive.
+func RetryIn(d time.Duration, err error) error {
+	if err == nil || d <= 0 {
+		return err
+	}
+	return delivery.RetryRequest{Err: err, Delay: d}
+}
+
+// PauseFor returns err with the request to pause the handler's consumer on all replicas, as after HTTP 429. d is
+// limited to between a second and an hour. A longer pause stays in effect.
+//
+// The message has failed, and its attempts are counted as for [RetryIn]. The messages that wait for the end of the pause
+// use none. A pause needs the inbox store of package router or [Chain]. Without one, or if the pause cannot be stored,
+// PauseFor behaves like RetryIn.
+//
+// The result has the same text as err and matches it in [errors.Is]. PauseFor returns nil if err is nil.
+func PauseFor(d time.Duration, err error) error {
+	if err == nil {
+		return nil
+	}
+
+	d = min(max(d, time.Second), time.Hour)
+	return delivery.RetryRequest{Err: err, Delay: d, PausesConsumer: true}
+}
+
+// RetryAfter returns the retry delay that err requests through [RetryIn], [PauseFor] or a
+// [backoff.RetryAfterError], or 0 if it requests none.
 func RetryAfter(err error) time.Duration {
 	var asked *backoff.RetryAfterError
 	if errors.As(err, &asked) {

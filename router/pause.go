@@ -132,6 +132,7 @@ func (h *handler) pauseStages() *pipeline.Pause {
 
 	return &pipeline.Pause{
 		Cache:    h.router.store.pauses,
+		Store:    h.router.cfg.Inbox,
 		Consumer: h.consumerForPause,
 		Plan:     h.pausePlan,
 		Ending:   h.ending,

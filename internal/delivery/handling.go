@@ -28,14 +28,15 @@ type Handling struct {
 	Mode Mode
 	// Keys returns the messages that the run's transaction or lease holds.
 	Keys func() []inbox.Key
-	// Work is the *uow.UnitOfWork of a leased handler. throttle.Intake defers its write to the transaction that
-	// finishes the message only if its store uses the same unit of work.
+	// Work is the *uow.UnitOfWork of a leased handler, and nil in the other modes. throttle.Intake defers its write to
+	// the transaction that finishes the message only if its store uses the same unit of work.
 	Work any
 
 	mu              sync.Mutex
 	ended           bool                          // see End
 	needsSeparateTx bool                          // see RequireSeparate
 	deferred        []func(context.Context) error // see Defer
+	completions     []func(context.Context) error // see AddCompletion
 }
 
 type handlingKey struct{}
@@ -109,7 +110,28 @@ func (h *Handling) Defer(fn func(context.Context) error) bool {
 	return true
 }
 
-// End marks the run as ended when the handler has returned, so that Defer accepts no more functions and [HandlingIn]
+// AddCompletion adds a function of middleware.OnComplete. Unlike a deferred function, it is part of the handler's
+// output, which an error reply discards. AddCompletion returns false if the run has ended.
+func (h *Handling) AddCompletion(fn func(context.Context) error) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.ended {
+		return false
+	}
+
+	h.completions = append(h.completions, fn)
+	return true
+}
+
+// Completions returns the functions from [Handling.AddCompletion]. The list is final after [Handling.End].
+func (h *Handling) Completions() []func(context.Context) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.completions
+}
+
+// End marks the run as ended when the handler has returned, so that it accepts no more functions and [HandlingIn]
 // ignores h. It reports whether RequireSeparate was called.
 func (h *Handling) End() (separate bool) {
 	h.mu.Lock()

@@ -41,6 +41,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 		if err != nil {
 			d.RecordRejectedContext(msg.Context()) // the outer stages restore the context
 		}
+		err = s.Pause.pauseIfRequested(msg, err) // a middleware can make the request too
 
 		// A pause has stopped a run, and the middlewares may have replaced or dropped that error. Restore ErrPaused, so
 		// that the message waits instead of being acked, retried or dead-lettered.
@@ -84,6 +85,7 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 
 		run := d.BeginCall(msg)
 		produced, err := next(msg)
+		err = s.Pause.pauseIfRequested(msg, err)
 		err = s.errorOfRun(ctx, err)
 		d.EndCall(run, err)
 

@@ -28,6 +28,7 @@ import (
 // To "hold" a message is to leave it unacked while its delivery waits.
 type Pause struct {
 	Cache    *pauses.Cache
+	Store    PauseStore // receives the pauses that handlers request
 	Consumer func(*message.Message) string
 	// Plan decides what happens to a paused message from a broker.
 	Plan func(*message.Message) PausePlan

@@ -1,0 +1,63 @@
+package middleware
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// OnComplete runs fn in the transaction that marks a leased handler's message as processed, after the handler has
+// returned nil. Use it to record the result of a remote call. Several functions run in the order of their calls.
+//
+// fn must use the context that it receives, which has the transaction and the values of the message's context. It
+// must only use the database, because a conflict or an outage repeats it. Watermill's Timeout middleware does not
+// cancel it.
+//
+// fn does not run if the handler fails, replies with an error or loses its lease. If fn or the commit fails, the
+// handler is retried, which repeats its remote call. If that failure makes the message dead, the dead hook does not
+// run, because the call has succeeded.
+//
+// If ctx has a transaction, as in the other modes or in a Do callback, OnComplete calls fn immediately and returns its
+// error. A transaction of another unit of work does not count in a leased handler. If ctx has no transaction, and does
+// not belong to a leased handler that is still running, OnComplete returns [uow.ErrNoTransaction].
+func OnComplete(ctx context.Context, fn func(ctx context.Context) error) error {
+	run := delivery.HandlingIn(ctx)
+	work, isLeased := run.Work.(*uow.UnitOfWork)
+	if isLeased && !sqlrun.InTransaction(ctx, work) {
+		if run.AddCompletion(fn) {
+			txmark.NoteEffect(ctx)
+			return nil
+		}
+		return errNothingToComplete
+	}
+
+	carrier, hasTransaction := ctx.Value(txmark.TransactionsKey{}).(ambient.Carrier)
+	if !hasTransaction || !carrier.HasOpen() {
+		return errNothingToComplete
+	}
+	return fn(ctx)
+}
+
+var errNothingToComplete = fmt.Errorf("%w: pass the context of a running handler or of a Do callback", uow.ErrNoTransaction)
+
+// runCompletions calls the functions of [OnComplete] in the transaction of ctx. They are the application's code, so
+// their errors and panics are treated like those of a handler.
+func runCompletions(ctx context.Context, work *uow.UnitOfWork, completions []func(context.Context) error) error {
+	for _, fn := range completions {
+		handler := func(*message.Message) ([]*message.Message, error) { return nil, fn(ctx) }
+
+		_, err := countErrorsAsAttempts(middleware.Recoverer(handler))(nil)
+		if err != nil {
+			return markIfForeign(ctx, work, withReadableText(err))
+		}
+	}
+	return nil
+}
