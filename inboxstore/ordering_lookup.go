@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
@@ -93,7 +94,7 @@ func (s *sqlOrdering) findLaneShared(
 					// A pool's hooks can read the context's values, so those of one message could restrict the
 					// connection to its tenant's rows. The group's query therefore uses the subscription's values, as
 					// the claims of the handler's retries do.
-					return s.findStored(delivery.WithValuesOf(ctx, d.Subscription), g)
+					return s.findStored(ctxvalue.WithValuesOf(ctx, d.Subscription), g)
 				}
 
 				if call.id != "" {
@@ -194,7 +195,7 @@ const (
 // The stages use the result to rule out stored messages for many waiting deliveries, without a query for each.
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
 	// The result serves many messages, so a pool's hooks must not see the context values of one, such as its tenant.
-	ctx = delivery.WithValuesOf(ctx, delivery.FromContext(ctx).Subscription)
+	ctx = ctxvalue.WithValuesOf(ctx, delivery.FromContext(ctx).Subscription)
 	listed := map[int][]string{}
 
 	err := s.db.EachWithoutTx(ctx, "summarize_stored", []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
@@ -184,11 +185,11 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 		// Each message keeps its own context values, such as a tenant set by a middleware. It gets the transaction and
 		// the cancellation of the batch.
 		//
-		// The two wrappers prevent waits that could never end. Carrier tells the pool's limit that a delivery caused by
+		// Two values prevent waits that could never end. The request tells the pool's limit that a delivery caused by
 		// the handler is nested in this transaction. Handling tells a store that the handler calls which inbox rows
 		// this transaction has locked.
-		ownCtx := &connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.poolSlot}
-		inBatch := delivery.WithValuesOf(ctx, uowapi.Attach(ownCtx, ctx))
+		ownCtx := connpool.WithRequest(withTenant(m.ctx, m.key), t.poolSlot, new(ctxvalue.Node))
+		inBatch := ctxvalue.WithValuesOf(ctx, uowapi.Attach(ownCtx, ctx))
 		m.msg.SetContext(&delivery.Handling{Context: inBatch, Keys: keys})
 
 		messages[i] = m.msg

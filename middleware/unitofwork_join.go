@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
@@ -108,9 +109,9 @@ func (u *unitOfWork) handleJoined(
 			return err
 		}
 
-		// If the handler gets the transaction from the subscriber's package, txLookupContext records that it has used
+		// If the handler gets the transaction from the subscriber's package, recordTxLookup records that it has used
 		// the database.
-		msg.SetContext(txLookupContext{ctx})
+		msg.SetContext(ctxvalue.WithLookup(ctx, recordTxLookup))
 		var err error
 		produced, err = next(msg)
 		returnedNil = err == nil
@@ -226,7 +227,7 @@ func withProvidedTx(provide func(context.Context) context.Context, next message.
 		// provide has called uow.Tx, but the handler has not used the transaction yet.
 		txmark.SetTxUsed(ctx, false)
 
-		msg.SetContext(txLookupContext{ctx})
+		msg.SetContext(ctxvalue.WithLookup(ctx, recordTxLookup))
 		return next(msg)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/uowapi"
@@ -94,8 +95,9 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedTxBuffer {
 	}
 
 	// Flush inserts the messages of all handlers, so its context gets the transaction, but none of the first message's
-	// values.
-	buf := &sharedTxBuffer{dedup: d, txCtx: uowapi.Attach(valuelessContext{Context: tx}, tx), flushErr: checkErr}
+	// values, such as its trace, correlation ID and tenant.
+	withoutValues := ctxvalue.WithValuesOf(tx, context.Background())
+	buf := &sharedTxBuffer{dedup: d, txCtx: uowapi.Attach(withoutValues, tx), flushErr: checkErr}
 
 	// Without this hook, the buffer would stay in openSharedTxBuffers indefinitely. If the hook cannot be registered,
 	// do not buffer.
@@ -154,12 +156,6 @@ func (d *sqlDedup) outboxSchema(ctx context.Context) string {
 	}
 	return d.db.Work().Dialect().Names().Schema
 }
-
-// valuelessContext hides the values of a shared transaction's context. The trace, the correlation ID
-// and the tenant in it belong to the first message only.
-type valuelessContext struct{ context.Context }
-
-func (valuelessContext) Value(any) any { return nil }
 
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata. It may overwrite
 // the elements of envelopes with those copies, and may draw a number from the outbox's sequence.

@@ -6,6 +6,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
@@ -163,7 +164,7 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	// watermill-redisstream redelivers with a context that cannot be canceled. Use the
 	// subscription's cancellation, so that shutdown can interrupt the handler.
 	if ctx.Done() == nil {
-		ctx = delivery.WithValuesOf(s.ctx, ctx)
+		ctx = ctxvalue.WithValuesOf(s.ctx, ctx)
 	}
 
 	// The subscriber's transaction is a value of this context. Save the context as it was delivered, because the

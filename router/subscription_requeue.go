@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 )
@@ -212,7 +213,7 @@ func (s *subscription) sendForStorage(ctx context.Context, msg *message.Message)
 	}
 
 	// The message's own context was canceled with the subscription, so only its values are used.
-	msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
+	msg.SetContext(ctxvalue.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
 	s.beginDelivery(msg)
 	delivery.FromContext(msg.Context()).NearDeliveryLimit = s.canStore
 

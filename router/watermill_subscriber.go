@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
@@ -136,7 +137,7 @@ func bypassWatermillDecorator(
 	}
 
 	values := delivery.RouterValuesOf(sample.Context())
-	return inner, func(msg *message.Message) { msg.SetContext(values.AddTo(msg.Context())) }
+	return inner, func(msg *message.Message) { msg.SetContext(ctxvalue.WithLookup(msg.Context(), values)) }
 }
 
 // identifyEmbeddedHandler stores the name, topics and publisher of a handler that was added directly to the embedded

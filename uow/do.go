@@ -142,10 +142,10 @@ func withContextError(ctx context.Context, err error) error {
 // that they need only one allocation.
 type ownTx struct {
 	tx
-	options     options
-	deferred    deferredConn   // used if the driver is a [Pipeliner]
-	callbackCtx carrierContext // the context of Do's function
-	commitCtx   commitContext  // the context of the commit
+	options   options
+	deferred  deferredConn  // used if the driver is a [Pipeliner]
+	carried   carriedTx     // holds the context of Do's function
+	commitCtx commitContext // the context of the commit
 
 	usesOverflowConn bool // the connection is outside the pool
 }
@@ -188,16 +188,19 @@ func (t *ownTx) runAttempt(ctx context.Context, fn func(context.Context) error) 
 		return err
 	}
 
+	t.carried = carriedTx{tx: &t.tx, outer: carriedBy(ctx)}
+	callbackCtx := t.carried.addTo(ctx)
+
 	inCallback = true
-	err := t.runCallback(&t.callbackCtx, fn)
+	err := t.runCallback(callbackCtx, fn)
 	inCallback = false
 
 	err = t.commitOrAbort(ctx, err)
 	return t.session().Explain(err)
 }
 
-// acquireAndBegin begins the transaction, and prepares the context for Do's function. If ctx is a
-// [connpool.Request], which marks a handler's transaction, it first waits for a slot of the pool.
+// acquireAndBegin begins the transaction. If ctx is a [connpool.Request], which marks a handler's transaction, it first
+// waits for a slot of the pool.
 func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -228,7 +231,6 @@ func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 	}
 	t.poolSlot.RecordBegin() // the gate's stall detector counts this as progress
 
-	t.callbackCtx = carrierContext{Context: ctx, carried: carriedTx{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
 }
 

@@ -35,9 +35,9 @@ func (a internalAPI) Lend(ctx, from context.Context) (context.Context, *txLoan) 
 
 	// One struct holds all three values, so that they share an allocation.
 	l := new(struct {
-		ctx  carrierContext
-		lent tx
-		loan txLoan
+		carried carriedTx
+		lent    tx
+		loan    txLoan
 	})
 
 	l.lent = tx{
@@ -51,10 +51,10 @@ func (a internalAPI) Lend(ctx, from context.Context) (context.Context, *txLoan) 
 	}
 
 	// The lent value takes the place of the shared transaction in the context's list.
-	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.lent, outer: carriedBy(from).outer}}
+	l.carried = carriedTx{tx: &l.lent, outer: carriedBy(from).outer}
 	l.loan = txLoan{lentTx: &l.lent, ctx: ctx}
 
-	return &l.ctx, &l.loan
+	return l.carried.addTo(ctx), &l.loan
 }
 
 // End revokes the transaction from the context that [internalAPI.Lend] returned. If End returns an error, the

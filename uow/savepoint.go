@@ -91,7 +91,7 @@ func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Contex
 	// The context names the savepoint, so that the session can tell the callback's statements from those of other
 	// goroutines.
 	inner := &carriedTx{tx: t, outer: carriedBy(ctx), savepoint: sp.sessionSavepoint}
-	return context.WithValue(ctx, contextKey{}, inner), sp, err
+	return inner.addTo(ctx), sp, err
 }
 
 // releaseOrAbort releases a savepoint whose callback has succeeded. It rolls back to the savepoint instead if a

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 )
 
 // BrokerInfo holds the facts that a subscriber of this library knows about one message from its broker. It travels in
@@ -40,6 +42,8 @@ type BrokerInfo struct {
 	Payload []byte
 	// Slot is the message's place in the subscriber's in-flight limit. It may be nil.
 	Slot Slot
+
+	node ctxvalue.Node // see AddTo
 }
 
 // Slot lets other messages run while a message waits unacked.
@@ -55,24 +59,15 @@ type Slot interface {
 
 type brokerInfoKey struct{}
 
-// BrokerInfoContext is a message context that carries a BrokerInfo. A subscriber can make it a field of its own state
-// for the delivery, which saves an allocation. It must not change once it is in use.
-type BrokerInfoContext struct {
-	context.Context
-	Info BrokerInfo
-}
-
-// Value returns the BrokerInfo for [BrokerInfoIn], and otherwise the parent's values.
-func (c *BrokerInfoContext) Value(key any) any {
-	if key == (brokerInfoKey{}) {
-		return &c.Info
-	}
-	return c.Context.Value(key)
+// AddTo is like [WithBrokerInfo], but stores the context in info. A subscriber can make info a field of its own state
+// for the delivery, which saves an allocation. info must not change afterward.
+func (info *BrokerInfo) AddTo(ctx context.Context) context.Context {
+	return info.node.WithValue(ctx, brokerInfoKey{}, info)
 }
 
 // WithBrokerInfo returns a message context that carries r.
 func WithBrokerInfo(ctx context.Context, r BrokerInfo) context.Context {
-	return &BrokerInfoContext{Context: ctx, Info: r}
+	return r.AddTo(ctx)
 }
 
 // BrokerInfoIn returns the BrokerInfo of ctx, or the zero value.

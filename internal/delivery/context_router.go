@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 )
 
 // Watermill's router puts the handler's name, its topics, and the names of its subscriber and publisher in the context
@@ -20,20 +22,12 @@ import (
 // Watermill and watermill-sql export only accessors for their context values. The library needs the keys themselves, to
 // set such a value or to recognize a lookup of it.
 func ContextKeyOf(lookup func(context.Context)) any {
-	recorder := &keyRecorder{Context: context.Background()}
-	lookup(recorder)
-	return recorder.key
-}
-
-// keyRecorder is a context without values that records the last key that was looked up.
-type keyRecorder struct {
-	context.Context
-	key any
-}
-
-func (s *keyRecorder) Value(key any) any {
-	s.key = key
-	return nil
+	var lastKey any
+	lookup(ctxvalue.WithLookup(context.Background(), func(_ context.Context, key any) any {
+		lastKey = key
+		return nil
+	}))
+	return lastKey
 }
 
 // routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when Watermill's
@@ -55,42 +49,23 @@ var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 // when the inbox retries the message.
 func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
-// RouterValues are the values that Watermill's router adds to the context of each message of a handler.
+// RouterValuesOf returns a lookup that adds the values of Watermill's router in ctx to those of another context.
 //
 // Watermill adds them in a subscriber decorator, which costs a goroutine and one context per value. Package router
-// bypasses that decorator. The values are the same for all messages of a handler, so it reads them once with
-// [RouterValuesOf], and adds them to each message with [RouterValues.AddTo].
-type RouterValues struct {
-	keys, values []any // values[i] belongs to keys[i]
-}
+// bypasses that decorator. The values are the same for all messages of a handler, so it reads them once, and adds them
+// to each message with one context.
+func RouterValuesOf(ctx context.Context) ctxvalue.Lookup {
+	values := make([]any, len(routerKeys))
+	for i, key := range routerKeys {
+		values[i] = ctx.Value(key)
+	}
 
-// RouterValuesOf returns the values of Watermill's router in ctx.
-func RouterValuesOf(ctx context.Context) *RouterValues {
-	v := &RouterValues{}
-	for _, key := range routerKeys {
-		if value := ctx.Value(key); value != nil {
-			v.keys = append(v.keys, key)
-			v.values = append(v.values, value)
+	return func(parent context.Context, key any) any {
+		if i := slices.Index(routerKeys, key); i >= 0 && values[i] != nil {
+			return values[i]
 		}
+		return parent.Value(key)
 	}
-	return v
-}
-
-// AddTo returns ctx with the values. It allocates one context for all values.
-func (v *RouterValues) AddTo(ctx context.Context) context.Context {
-	return &routerValuesContext{Context: ctx, RouterValues: v}
-}
-
-type routerValuesContext struct {
-	context.Context
-	*RouterValues
-}
-
-func (r *routerValuesContext) Value(key any) any {
-	if i := slices.Index(r.keys, key); i >= 0 {
-		return r.values[i]
-	}
-	return r.Context.Value(key)
 }
 
 // keysReadBy returns the context key that each accessor reads.
@@ -105,14 +80,10 @@ func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 // uses it to build a blank message of the same subscription, which shows whether the application's MessageID function
 // depends on the message at all.
 func OnlyRouterValues(ctx context.Context) context.Context {
-	return onlyRouterValuesContext{Context: ctx}
-}
-
-type onlyRouterValuesContext struct{ context.Context }
-
-func (r onlyRouterValuesContext) Value(key any) any {
-	if IsRouterKey(key) {
-		return r.Context.Value(key)
-	}
-	return nil
+	return ctxvalue.WithLookup(ctx, func(parent context.Context, key any) any {
+		if IsRouterKey(key) {
+			return parent.Value(key)
+		}
+		return nil
+	})
 }

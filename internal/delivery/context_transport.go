@@ -5,6 +5,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
@@ -13,7 +14,7 @@ import (
 // Watermill's router remain. Package identity calls the application's key functions with it, to learn which parts of a
 // key a retry could not compute.
 func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
-	return withoutTransportContext{Context: ctx, delivery: d}
+	return ctxvalue.WithLookup(ctx, d.valueWithoutTransport)
 }
 
 // TransportMetadata returns the metadata entries that Watermill's subscriber decorators added, encoded for storage.
@@ -28,24 +29,19 @@ func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
 }
 
-// withoutTransportContext is the result of [Delivery.WithoutTransport].
-type withoutTransportContext struct {
-	context.Context
-	delivery *Delivery
-}
-
-func (c withoutTransportContext) Value(key any) any {
-	// c.delivery.Context is the context in which the message arrived. A value that it lacks was added later, for
+// valueWithoutTransport is the lookup of [Delivery.WithoutTransport].
+func (d *Delivery) valueWithoutTransport(parent context.Context, key any) any {
+	// d.Context is the context in which the message arrived. A value that it lacks was added later, for
 	// example by a middleware, which also runs on a retry. Watermill's router supplies its values to a retry too.
-	arrivedWithMessage := c.delivery.Context.Value(key) != nil
+	arrivedWithMessage := d.Context.Value(key) != nil
 	if !arrivedWithMessage || IsRouterKey(key) {
-		return c.Context.Value(key)
+		return parent.Value(key)
 	}
 
 	// The value arrived with the message. A retry has it only if it comes from the context that was passed to
 	// Subscribe.
-	if c.delivery.Subscription == nil {
+	if d.Subscription == nil {
 		return nil
 	}
-	return c.delivery.Subscription.Value(key)
+	return d.Subscription.Value(key)
 }

@@ -22,19 +22,3 @@ func DeliveredContext(ctx context.Context) context.Context {
 	}
 	return context.Background()
 }
-
-// WithValuesOf returns a context that has the cancellation and deadline of ctx, but the values of the second argument.
-// For example, each message of a batch keeps its own values, but is canceled with the batch.
-func WithValuesOf(ctx, values context.Context) context.Context {
-	return valuesContext{Context: ctx, values: values}
-}
-
-type valuesContext struct {
-	context.Context
-	values context.Context
-}
-
-func (c valuesContext) Value(key any) any { return c.values.Value(key) }
-
-// AfterFunc lets package context derive contexts from c without starting a goroutine for each.
-func (c valuesContext) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 )
 
 // TryBegin and Accept are public, and an application's wrapper can override them. Whatever the library exchanges with
@@ -17,19 +18,11 @@ var errKeyChanged = errors.New("a wrapper of the inbox store has changed the key
 // storeCallKey is the context key for a *storeCall.
 type storeCallKey struct{}
 
-// storeCall is the context of one call. It includes its Firsts, so that a delivery allocates only once for both.
+// storeCall is what the library and the store exchange in one call.
 type storeCall struct {
-	context.Context
+	node   ctxvalue.Node
 	firsts Firsts
 	key    *inbox.Key // the key that must reach the store, or nil if any may
-}
-
-// Value returns c for storeCallKey, and asks the parent context for any other key.
-func (c *storeCall) Value(key any) any {
-	if key == (storeCallKey{}) {
-		return c
-	}
-	return c.Context.Value(key)
 }
 
 // WithFirsts returns the context for a call of TryBegin or Accept, and the [Firsts] that the store fills in.
@@ -39,8 +32,8 @@ func WithFirsts(ctx context.Context) (context.Context, *Firsts) {
 
 // WithFixedKey is like [WithFirsts] for a TryBegin that must fail if it gets another key.
 func WithFixedKey(ctx context.Context, key *inbox.Key) (context.Context, *Firsts) {
-	c := &storeCall{Context: ctx, key: key}
-	return c, &c.firsts
+	c := &storeCall{key: key}
+	return c.node.WithValue(ctx, storeCallKey{}, c), &c.firsts
 }
 
 // FirstsIn returns the Firsts of [WithFirsts], or nil.

@@ -19,10 +19,10 @@ import (
 // failed, or the router has returned the message unhandled with [Subscriber.GiveBack], for example
 // during a shutdown or a pause. Only a failure should count toward the queue's delivery limit.
 
-// deliveryState is what the subscriber and the router share about one delivery, through the message's context. The
-// context is a field of the struct, so that both need only one allocation.
+// deliveryState is what the subscriber and the router share about one delivery, through the message's context. That
+// context is stored in info, so that both need only one allocation.
 type deliveryState struct {
-	ctx       delivery.BrokerInfoContext
+	info      delivery.BrokerInfo
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
@@ -31,8 +31,8 @@ type deliveryState struct {
 // because the context is stored in state.
 func (state *deliveryState) initContext(ctx context.Context, info delivery.BrokerInfo) context.Context {
 	info.RequeueRequested = &state.givenBack
-	state.ctx = delivery.BrokerInfoContext{Context: ctx, Info: info}
-	return &state.ctx
+	state.info = info
+	return state.info.AddTo(ctx)
 }
 
 // unkeyedDelivery is a delivery of a subscription that does not order by key.
@@ -69,7 +69,7 @@ func (c *consumer) awaitAndAcknowledge(unkeyed *unkeyedDelivery) {
 			}()
 		} else {
 			// The router rejects an unreadable message if it has no place to store it.
-			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !unkeyed.ctx.Info.Unreadable.Rejected()
+			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !unkeyed.info.Unreadable.Rejected()
 			c.rejectFailed(unkeyed.tag, requeue)
 			c.activeDeliveries.Done()
 		}

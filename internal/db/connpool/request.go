@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
@@ -72,23 +73,14 @@ func (r *Request) Value(key any) any {
 	return r.Context.Value(key)
 }
 
-// Carrier adds a Request to the context of a message that is handled in that request's transaction. Batches and shared
-// transactions need it, because their messages' contexts do not derive from the request.
+// WithRequest adds r to the context of a message that is handled in the transaction of r. Batches and shared
+// transactions need it, because their messages' contexts do not derive from the request. The result is stored in node.
 //
 // Suppose that such a handler publishes to an in-process broker and waits for the ack. The new delivery inherits the
-// message's context and needs a slot. Without the Carrier, the gate would not recognize that delivery as nested, and
+// message's context and needs a slot. Without r, the gate would not recognize that delivery as nested, and
 // it could wait indefinitely for the slot that the handler holds.
-type Carrier struct {
-	context.Context
-	Request *Request
-}
-
-// Value implements context.Context.
-func (c *Carrier) Value(key any) any {
-	if key == (requestKey{}) {
-		return c.Request
-	}
-	return c.Context.Value(key)
+func WithRequest(ctx context.Context, r *Request, node *ctxvalue.Node) context.Context {
+	return node.WithValue(ctx, requestKey{}, r)
 }
 
 // requestIn returns the innermost Request that ctx carries, or nil.

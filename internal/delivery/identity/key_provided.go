@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
@@ -81,29 +82,23 @@ func (r Record) mayAwaitKey() bool {
 }
 
 // keyAsRejected applies the key functions to a copy of msg. lacksValue reports whether they have looked for a context
-// value that msg does not have.
+// value that msg does not have, other than those of Watermill's router.
 func (f KeyFunctions) keyAsRejected(consumer string, msg *message.Message) (key inbox.Key, lacksValue bool) {
-	detector := &missDetector{Context: msg.Context()}
-	copied := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}.Message(detector)
-	detector.sawMiss.Store(false) // only the lookups of the key function count
+	var sawMiss atomic.Bool
+	watched := ctxvalue.WithLookup(msg.Context(), func(parent context.Context, contextKey any) any {
+		value := parent.Value(contextKey)
+		if value == nil && !delivery.IsRouterKey(contextKey) {
+			sawMiss.Store(true)
+		}
+		return value
+	})
+
+	copied := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}.Message(watched)
+	sawMiss.Store(false) // only the lookups of the key function count
 
 	key.Consumer = consumer
 	defer func() { _ = recover() }() // after a panic, the key stays empty
 	key.Tenant, key.IdempotencyKey = f.idempotencyKey(copied)
 
-	return key, detector.sawMiss.Load()
-}
-
-// missDetector records whether a lookup has found no value. It ignores the values of Watermill's router.
-type missDetector struct {
-	context.Context
-	sawMiss atomic.Bool
-}
-
-func (c *missDetector) Value(key any) any {
-	value := c.Context.Value(key)
-	if value == nil && !delivery.IsRouterKey(key) {
-		c.sawMiss.Store(true)
-	}
-	return value
+	return key, sawMiss.Load()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
@@ -122,9 +123,16 @@ func (r Record) ContentDigest() string {
 // keyReadsContext reports whether the IdempotencyKey function looks up a context value, other than those
 // of Watermill's router. A panic counts as such a lookup.
 func (f KeyFunctions) keyReadsContext(ctx context.Context, entered delivery.Snapshot) (reads bool) {
-	detector := &lookupDetector{Context: ctx}
-	msg := entered.Message(detector)
-	detector.sawLookup.Store(false) // only the lookups of the key function count
+	var sawLookup atomic.Bool
+	watched := ctxvalue.WithLookup(ctx, func(parent context.Context, key any) any {
+		if !delivery.IsRouterKey(key) {
+			sawLookup.Store(true)
+		}
+		return parent.Value(key)
+	})
+
+	msg := entered.Message(watched)
+	sawLookup.Store(false) // only the lookups of the key function count
 
 	defer func() {
 		if recover() != nil {
@@ -133,18 +141,5 @@ func (f KeyFunctions) keyReadsContext(ctx context.Context, entered delivery.Snap
 	}()
 	f.idempotencyKey(msg)
 
-	return detector.sawLookup.Load()
-}
-
-// lookupDetector records whether any value was looked up, other than those of Watermill's router.
-type lookupDetector struct {
-	context.Context
-	sawLookup atomic.Bool
-}
-
-func (c *lookupDetector) Value(key any) any {
-	if !delivery.IsRouterKey(key) {
-		c.sawLookup.Store(true)
-	}
-	return c.Context.Value(key)
+	return sawLookup.Load()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
@@ -119,27 +120,22 @@ func (discardPublisher) Close() error                              { return nil 
 // delay passes through Watermill's publisher at startup, and its context records the key that is read. [Delay] can then
 // read a delay directly, whereas calling that publisher for every message would allocate.
 var delayKey = func() any {
-	recorder := &keyRecorder{Context: delay.WithContext(context.Background(), delay.Delay{})}
+	var foundKey any
+	withDelay := delay.WithContext(context.Background(), delay.Delay{})
+	recorder := ctxvalue.WithLookup(withDelay, func(parent context.Context, key any) any {
+		value := parent.Value(key)
+		if value != nil {
+			foundKey = key
+		}
+		return value
+	})
+
 	const anyUUID = ""
 	const anyTopic = ""
 	emptyMessage := message.NewMessageWithContext(recorder, anyUUID, message.Payload(nil))
 	_ = runDelayPublisher(delay.PublisherConfig{}, anyTopic, emptyMessage) // only a delay generator can fail, and none is set
-	return recorder.key
+	return foundKey
 }()
-
-// keyRecorder records the last key for which its parent context had a value.
-type keyRecorder struct {
-	context.Context
-	key any
-}
-
-func (r *keyRecorder) Value(key any) any {
-	value := r.Context.Value(key)
-	if value != nil {
-		r.key = key
-	}
-	return value
-}
 
 // Delay returns the delay that delay.WithContext put in ctx.
 func Delay(ctx context.Context) (delay.Delay, bool) {
