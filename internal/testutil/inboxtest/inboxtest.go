@@ -84,6 +84,7 @@ type Store interface {
 	Complete(ctx context.Context, key inbox.Key) error
 	Abandon(ctx context.Context, key inbox.Key) (bool, error)
 	Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error)
+	Pause(ctx context.Context, p inbox.Pause) (changed bool, err error)
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
 	Check(ctx context.Context) error
 	Purge(ctx context.Context, keep inboxstore.Retention, limit int) (int64, error)
