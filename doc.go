@@ -23,6 +23,8 @@
 //     publisher with confirms and concurrency.
 //   - [github.com/watermill-inbox/watermill-inbox/router/kafka] is a Kafka subscriber and publisher,
 //     in a separate module.
+//   - [github.com/watermill-inbox/watermill-inbox/router/jobs] sends, schedules and runs background
+//     jobs with typed payloads.
 //   - [github.com/watermill-inbox/watermill-inbox/router/throttle] limits a consumer's rate and
 //     concurrency across replicas.
 //   - [github.com/watermill-inbox/watermill-inbox/router/routertest] runs handlers in tests,

@@ -106,6 +106,18 @@ func (p publisher) AcceptsFor(work *uow.UnitOfWork, topic, consumer string) bool
 	return p.store.UnitOfWork() == work && slices.Contains(p.consumersOf(topic), consumer)
 }
 
+// CheckPublish returns the error with which Publish would reject msg before it reads the inbox. Package jobs calls it
+// for a message that it publishes later.
+func (p publisher) CheckPublish(topic string, msg *message.Message) error {
+	envelopes := envelopesFor(p.consumersOf(topic), topic, msg)
+	if err := rejectOwnMessages(msg.Context(), envelopes); err != nil {
+		return err
+	}
+
+	_, err := queueEnvelopes(msg.Context(), p.store.components().queue, envelopes)
+	return err
+}
+
 func (p publisher) consumersOf(topic string) []string {
 	if p.cfg.Consumers == nil {
 		return []string{topic}

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
@@ -27,6 +28,7 @@ var ErrUsed = errors.New("router: the router is running, has already run or was 
 // This includes handlers that are added to the embedded router, such as those of cqrs processors.
 type Router struct {
 	*message.Router
+	routerHandle
 
 	cfg        Config
 	logger     watermill.LoggerAdapter
@@ -151,6 +153,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		handlers:           map[*handler]bool{},
 	}
 
+	r.routerHandle = backend.New(routerAPI{router: r})
 	r.registry = newConsumerRegistry(cfg.UnitOfWork, r.store)
 	r.schedules = cfg.newSchedules(logger)
 	r.forwarders, err = cfg.newForwarders()

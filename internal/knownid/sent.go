@@ -37,6 +37,15 @@ func (s *Sent) Add(id uint64, details int64, replace bool) int64 {
 	return s.others[id]
 }
 
+// Has reports whether a message with the ID is recorded.
+func (s *Sent) Has(id uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	isFirst := s.firstDetails != 0 && s.firstID == id
+	return isFirst || s.others[id] != 0
+}
+
 // Reset forgets all messages.
 func (s *Sent) Reset() {
 	s.mu.Lock()

@@ -1,0 +1,145 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// Job sends and cancels the jobs of one handler. It is safe for concurrent use.
+type Job[T any] struct {
+	// Handler is the job's handler in the router. Use it to add middlewares, such as Watermill's Timeout.
+	Handler *message.Handler
+
+	consumer  string
+	store     router.Inbox
+	publisher inboxPublisher
+	logger    watermill.LoggerAdapter
+	err       error // why no job can be stored
+}
+
+// inboxPublisher is the result of [inboxstore.NewPublisher]. Its topics are the names of consumers.
+type inboxPublisher interface {
+	message.Publisher
+	CheckPublish(topic string, msg *message.Message) error
+}
+
+// canceler is implemented by both inbox stores.
+type canceler interface {
+	Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error)
+}
+
+// Add adds a handler to r, and returns the Job that sends to it. The payload is decoded as [Handler] describes. An
+// invalid setting fails the router's startup.
+//
+// The name identifies stored jobs, so keep it stable. The name of the type T is not stored. A process that only sends
+// jobs calls Add too, with a router that it never runs.
+func Add[T any](r *router.Router, name string, handle func(context.Context, T) error, cfg Config) *Job[T] {
+	routerConfig := backend.Of(r).Config()
+	job := &Job[T]{
+		consumer: backend.Of(r).Consumer(name, cfg.Consumer),
+		store:    routerConfig.Inbox,
+		logger:   routerConfig.Accepted.Logger,
+	}
+
+	var subscriber message.Subscriber
+	publisher, err := newPublisher(job.store, job.consumer)
+	if err == nil {
+		job.publisher = publisher
+		subscriber, err = cfg.newSubscriber(routerConfig, job.consumer)
+	}
+	if err != nil {
+		job.err = fmt.Errorf("jobs: job %q: %w", name, err)
+		subscriber = invalidSubscriber{err: job.err}
+	}
+
+	job.Handler = r.AddConsumerHandler(name, job.consumer, router.Configure(subscriber, cfg.handlerConfig()), Handler(handle))
+	return job
+}
+
+// newPublisher returns the publisher that stores the jobs of consumer.
+func newPublisher(store router.Inbox, consumer string) (inboxPublisher, error) {
+	if store == nil {
+		return nil, errors.New("the router has no inbox; set router.Config.Inbox to inboxstore.New(work)")
+	}
+	if problem := rowformat.ConsumerProblem(consumer); problem != "" {
+		return nil, fmt.Errorf("the consumer name %s; change the job's name or Config.Consumer", problem)
+	}
+
+	publisher, err := inboxstore.NewPublisher(store, inboxstore.PublisherConfig{})
+	if err != nil {
+		return nil, err
+	}
+	return publisher.(inboxPublisher), nil
+}
+
+// check returns an error unless j can store jobs.
+func (j *Job[T]) check() error {
+	if j == nil || j.Handler == nil {
+		return errors.New("jobs: the Job is nil or empty; assign the result of jobs.Add before you use it")
+	}
+	return j.err
+}
+
+// Consumer returns the name under which the jobs are stored, including the prefix of router.Config.Service. Pass it to
+// the store's methods, such as [inboxstore.Store.Reschedule]. It returns "" if j is nil.
+func (j *Job[T]) Consumer() string {
+	if j == nil {
+		return ""
+	}
+	return j.consumer
+}
+
+// Send encodes payload as JSON, and stores the job in the transaction of ctx. A leased handler has no transaction, so
+// its jobs are stored with its success, as by middleware.OnComplete. Any other context without a transaction gets
+// uow.ErrNoTransaction.
+//
+// Send skips a duplicate: a job with a known ID and the same payload, or with a known tenant and idempotency key. It
+// returns outboxstore.ErrConflict if a job with another payload or a canceled job has the ID. It also does so if one
+// transaction or handler run repeats an ID with other options.
+//
+// In a leased handler, Send rejects an invalid job immediately. A conflict shows only after the handler has returned,
+// and then fails its delivery.
+func (j *Job[T]) Send(ctx context.Context, payload T, opts Options) error {
+	if err := j.check(); err != nil {
+		return err
+	}
+
+	msg, err := opts.newMessage(ctx, payload)
+	if err != nil {
+		return err
+	}
+
+	if j.awaitsCompletion(ctx) {
+		return j.sendOnComplete(ctx, msg)
+	}
+	return j.publisher.Publish(j.consumer, msg)
+}
+
+// Cancel cancels the job with the given ID, unless it has started. The result reports whether it was in time. Cancel
+// writes in the transaction of ctx if there is one, and otherwise commits immediately; see [inboxstore.Store.Cancel].
+//
+// A leased handler can call Cancel inside middleware.OnComplete, so that the cancellation commits with its success. It
+// must do that for a job that it has sent itself, which is not stored before then. Cancel returns an error otherwise.
+func (j *Job[T]) Cancel(ctx context.Context, id string) (inbox.ChangeResult, error) {
+	if err := j.check(); err != nil {
+		return inbox.ChangeResult{}, err
+	}
+	if err := j.rejectUnstored(ctx, id); err != nil {
+		return inbox.ChangeResult{}, err
+	}
+
+	// Cancel is not a method of router.Inbox, so the application's wrapper may lack it.
+	store := storeapi.InboxOf(j.store).Unwrapped().(canceler)
+	return store.Cancel(ctx, j.consumer, id)
+}
