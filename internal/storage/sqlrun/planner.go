@@ -3,6 +3,7 @@ package sqlrun
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -16,9 +17,13 @@ import (
 // recheckAfter is how long the finding that tables are large is cached.
 const recheckAfter = 10 * time.Second
 
-// recheckSmallAfter is how long the finding that tables are small is cached. Measuring them costs four
-// times as much as changing the settings, and tables with a short retention stay small.
-const recheckSmallAfter = 100 * time.Millisecond
+// The finding that tables are small is cached until it has reached both limits. Measuring them costs four times as much
+// as changing the settings, and tables with a short retention stay small. With only the time limit, every message of
+// a quiet consumer would wait for a measurement. An outdated finding is safe, because the settings suit large tables too.
+const (
+	recheckSmallAfter     = 100 * time.Millisecond
+	recheckSmallAfterUses = 16
+)
 
 // planner keeps the cost of statements independent of the database's statistics.
 //
@@ -28,22 +33,39 @@ const recheckSmallAfter = 100 * time.Millisecond
 // dialect/postgres/planner.sql. The other databases have no such settings.
 type planner struct {
 	sql   dialect.Queries
-	sizes sync.Map // statement name to tableSize; see [Runner.UseIndexesIfSmall]
+	sizes sync.Map // statement name to *tableSize; see [Runner.UseIndexesIfSmall]
 }
 
 // tableSize is the cached finding of a statement that measures tables.
 type tableSize struct {
 	large      bool
 	validUntil time.Time
+	uses       atomic.Int64 // counted only for small tables
 }
 
 // cachedSize returns the cached finding of the named statement, which measures tables; see [Runner.UseIndexesIfSmall].
-// Both results are false if there is no finding or it has expired.
+// Both results are false if there is no finding or it has expired. Each call counts as a use of the finding.
 func (p *planner) cachedSize(name string) (large, known bool) {
-	cached, _ := p.sizes.Load(name)
-	size, _ := cached.(tableSize)
-	known = time.Now().Before(size.validUntil)
-	return known && size.large, known
+	cached, found := p.sizes.Load(name)
+	if !found {
+		return false, false
+	}
+
+	size := cached.(*tableSize)
+	isRecent := time.Now().Before(size.validUntil)
+	if size.large {
+		return isRecent, isRecent
+	}
+
+	uses := size.uses.Add(1)
+	return false, isRecent || uses <= recheckSmallAfterUses
+}
+
+// IsKnownSmall reports whether the named statement has lately found its tables small. A caller that does not restore
+// the settings can then change them with [Runner.RunOrDefer], and save the round trip of [Runner.UseIndexesIfSmall].
+func (r *Runner) IsKnownSmall(name string) bool {
+	large, known := r.planner.cachedSize(name)
+	return known && !large
 }
 
 // HasPlannerSettings reports whether the dialect changes planner settings, which requires a transaction.
@@ -120,7 +142,7 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		valid = recheckSmallAfter
 	}
 
-	r.planner.sizes.Store(name, tableSize{large: !small, validUntil: time.Now().Add(valid)})
+	r.planner.sizes.Store(name, &tableSize{large: !small, validUntil: time.Now().Add(valid)})
 	return previous, nil
 }
 

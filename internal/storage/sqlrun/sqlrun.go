@@ -138,12 +138,17 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 // RunOrDefer only queues the statement, which saves a round trip. The statement is then sent together with the
 // transaction's next one, whose call returns the error of either.
 func (r *Runner) RunOrDefer(ctx context.Context, name string) error {
-	mayDefer := r.err == nil && r.Has(name)
-	if mayDefer && backend.Of(r.work).DeferSetup(ctx, r.sql[name]) {
+	if r.Defer(ctx, name) {
 		return nil
 	}
 
 	return r.Run(ctx, name)
+}
+
+// Defer queues a statement as [Runner.RunOrDefer] does, and reports whether it could. It never runs the statement itself.
+func (r *Runner) Defer(ctx context.Context, name string) bool {
+	mayDefer := r.err == nil && r.Has(name)
+	return mayDefer && backend.Of(r.work).DeferSetup(ctx, r.sql[name])
 }
 
 // Row runs a statement in the transaction of ctx, and scans its first row, if any, into dest.
