@@ -384,7 +384,7 @@ func (s sqlProtocol) TryBeginShared(
 	return s.dedup.tryBeginShared(ctx, keys, firsts)
 }
 
-// tryBeginShared inserts the inbox rows, and then runs the statement guard, which makes any commit fail. The
+// tryBeginShared inserts the inbox rows, and runs the statement guard, which makes any commit fail. The
 // returned function lifts the guard.
 func (s *sqlDedup) tryBeginShared(
 	ctx context.Context,
@@ -400,6 +400,9 @@ func (s *sqlDedup) tryBeginShared(
 		return err
 	}
 
+	// If the driver can send the guard together with BEGIN, it needs no round trip.
+	isGuarded := s.db.Defer(ctx, "guard")
+
 	// One locked row delays every message of the transaction, so the wait is limited to sharedTxLockWait.
 	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedTxLockWait), delivery.BeginOptions{Firsts: firsts})
 	if err != nil {
@@ -407,6 +410,8 @@ func (s *sqlDedup) tryBeginShared(
 	}
 
 	// From here until unguard, any commit fails.
-	_, err = s.db.Exec(ctx, "guard")
+	if !isGuarded {
+		_, err = s.db.Exec(ctx, "guard")
+	}
 	return outcomes, unguard, err
 }
