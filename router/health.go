@@ -65,18 +65,34 @@ func (r *Router) Live() error {
 // Ready logs a line whenever its result changes.
 //
 // docs/behavior/startup-and-upkeep.md#readiness describes what the database and broker checks can detect.
-func (r *Router) Ready(ctx context.Context) error {
+func (r *Router) Ready(ctx context.Context) error { return r.checkReadiness(ctx, withBrokers) }
+
+// readinessScope says whether a readiness check includes the brokers.
+type readinessScope int
+
+const (
+	withBrokers readinessScope = iota
+	withoutBrokers
+)
+
+// checkReadiness is [Router.Ready] for the checks of scope.
+func (r *Router) checkReadiness(ctx context.Context, scope readinessScope) error {
 	if err := r.checkState(); err != nil {
-		return r.recordReadiness(err)
+		return r.recordReadiness(err, scope)
+	}
+
+	// Each scope has a separate probe. A check without the brokers could otherwise join one that waits for a hung broker.
+	probe := &r.health.allChecks
+	check := r.checkDependencies
+	if scope == withoutBrokers {
+		probe = &r.health.databaseChecks
+		check = r.checkDatabaseHealth
 	}
 
 	// The checks run with the probe's context, which a shutdown cancels. They do not use the caller's ctx, so the cause
 	// of a timeout is logged even if the caller has stopped waiting.
-	call := r.health.allChecks.Start(r.closing, func(ctx context.Context) error {
-		if err := r.checkDependencies(ctx); err != nil {
-			return r.recordReadiness(err)
-		}
-		return r.recordReadiness(r.checkClaims())
+	call := probe.Start(r.closing, func(ctx context.Context) error {
+		return r.recordReadiness(check(ctx), scope)
 	})
 	err := call.Wait(ctx)
 
@@ -107,10 +123,11 @@ func (r *Router) checkClaims() error {
 type healthState struct {
 	// A probe runs one check at a time in the background. Concurrent calls of Ready share its result, so frequent
 	// requests cannot pile up queries on a slow database.
-	allChecks  health.Probe // all checks together
-	pooledPing health.Probe // the database ping through the pool
-	directPing health.Probe // the database ping outside the pool
-	testWrite  health.Probe // the test for writes
+	allChecks      health.Probe // all checks together
+	databaseChecks health.Probe // all checks except those of the brokers
+	pooledPing     health.Probe // the database ping through the pool
+	directPing     health.Probe // the database ping outside the pool
+	testWrite      health.Probe // the test for writes
 
 	inboxClaims health.Claims // the queues of the handlers' inbox subscribers
 
@@ -187,10 +204,10 @@ func (r *Router) checkState() error {
 	return nil
 }
 
-// recordReadiness takes err, the result of the readiness checks, and returns the result of Ready. If the outcome has
+// recordReadiness takes err, the result of the checks of scope, and returns the result of Ready. If the outcome has
 // changed, it logs that and updates h.lastLogged. The router's current state takes precedence over err, because a
 // shutdown interrupts the other checks.
-func (r *Router) recordReadiness(err error) error {
+func (r *Router) recordReadiness(err error, scope readinessScope) error {
 	h := &r.health
 	h.logMu.Lock()
 	defer h.logMu.Unlock()
@@ -206,6 +223,12 @@ func (r *Router) recordReadiness(err error) error {
 
 	// Every router is unready during its startup, so that is not worth a log line.
 	if outcome == h.lastLogged || outcome == routerStarting {
+		return err
+	}
+
+	// A check without the brokers does not show that one has recovered. With both kinds of probe, the log would otherwise
+	// alternate during a broker's outage.
+	if scope == withoutBrokers && outcome == healthy && h.lastLogged == brokerUnavailable {
 		return err
 	}
 
@@ -270,9 +293,11 @@ func (h *healthState) recordWorkerFailure(ctx context.Context, name string, caus
 //
 //   - /healthz and /livez report [Router.Live].
 //   - /readyz reports [Router.Ready].
+//   - /readyz?exclude=broker is like /readyz, but neither checks nor waits for any broker. Use it for a
+//     process whose HTTP API must stay in service during a broker's outage.
 //
 // The handler answers GET and HEAD with status 200 or 503. A response says only which check failed,
-// because error details could reveal addresses or credentials.
+// because error details could reveal addresses or credentials. Another value of exclude gets status 400.
 func (r *Router) HealthHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -282,7 +307,12 @@ func (r *Router) HealthHandler() http.Handler {
 		case "healthz", "livez":
 			probe = r.Live
 		case "readyz":
-			probe = func() error { return r.Ready(request.Context()) }
+			scope, ok := scopeOfRequest(request)
+			if !ok {
+				http.Error(w, "unknown value of exclude; use /readyz or /readyz?exclude=broker", http.StatusBadRequest)
+				return
+			}
+			probe = func() error { return r.checkReadiness(request.Context(), scope) }
 		default:
 			http.Error(w, "not found; use /healthz, /livez or /readyz", http.StatusNotFound)
 			return
@@ -304,4 +334,17 @@ func (r *Router) HealthHandler() http.Handler {
 			_, _ = fmt.Fprintln(w, outcomeOf(err))
 		}
 	})
+}
+
+// scopeOfRequest returns the checks that a request for /readyz selects. It returns false if the request excludes an
+// unknown check.
+func scopeOfRequest(request *http.Request) (scope readinessScope, ok bool) {
+	scope = withBrokers
+	for _, excluded := range request.URL.Query()["exclude"] {
+		if excluded != "broker" {
+			return scope, false
+		}
+		scope = withoutBrokers
+	}
+	return scope, true
 }
