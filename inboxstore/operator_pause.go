@@ -38,7 +38,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 // Resume ends the pause of a consumer, with or without an end, and reports whether it was paused.
 // See [Store.Pause].
 //
-// The paused time does not count toward the grace period of RetryAfter errors.
+// The paused time does not count toward the grace period of errors that request a delay, such as middleware.RetryIn.
 //
 // The messages that the pause has stored are then delivered as follows:
 //   - With an ordering key, or from an ordered subscriber: in the order of each key or topic.

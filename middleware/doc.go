@@ -4,6 +4,8 @@
 // Most services use package router, which installs these middlewares. They need only these names:
 //
 //   - Fail a message without retries: [Permanent].
+//   - Choose the delay before a retry: [RetryIn]. Make the consumer's other messages wait too: [PauseFor].
+//   - Commit the result of a leased handler's remote call: [OnComplete].
 //   - Read the attempt number: [Attempt].
 //   - Compensate for a dead message: set OnDead to a [DeadHook].
 //   - Report the failed messages of a batch: [BatchError].
@@ -75,5 +77,5 @@ package middleware
 //     inbox.go and outbox.go, in that order. chain.go assembles these stages.
 //   - For a failure, read attempts_executor.go, and then attempts_decision.go, attempts_executor_failure.go and
 //     attempts_writer.go. policy.go classifies errors and computes backoffs.
-//   - shared.go, batch.go and leased.go are the other handler modes. The first two use queue.go.
+//   - shared.go, batch.go and leased.go are the other handler modes. The first two use queue.go, and the last complete.go.
 //   - logs.go declares the log lines.

@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -100,8 +101,8 @@ func (s *shop) onTimeout(msg *message.Message) error {
 		return err
 	}
 
-	// A leased handler has no transaction, so it opens one after the remote call.
-	return s.work.Do(msg.Context(), func(ctx context.Context) error {
+	// A leased handler has no transaction. OnComplete uses the one that marks the timeout as processed.
+	return middleware.OnComplete(msg.Context(), func(ctx context.Context) error {
 		switch status {
 		case statusCharged:
 			return s.decide(ctx, p.Order, confirmed, "paid")

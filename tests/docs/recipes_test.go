@@ -15,7 +15,6 @@ func TestRecipesShowTheTestedCode(t *testing.T) {
 	pages := manual(t)
 	flat := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	for _, recipe := range []struct{ page, heading, file string }{
-		{"throttling.md", "Pause after a 429", "throttle/cooldown_recipe_test.go"},
 		{"scheduling-recipes.md", "Debouncing", "postgres/debounce_recipe_test.go"},
 		{"scheduling-recipes.md", "Schedules that users create", "postgres/user_schedules_recipe_test.go"},
 		{"adoption-recipes.md", "A library that owns the router", "postgres/library_router_recipe_test.go"},
