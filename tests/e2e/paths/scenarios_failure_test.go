@@ -61,11 +61,14 @@ var failureScenarios = []scenario{
 	{
 		name:    "B6 RetryAfter",
 		handler: []action{returns(retry.RetryAfter(int((5 * time.Hour).Seconds())))},
-		then: func(c *cell) {
-			f := c.stored("a")
-			c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour))
-		},
-		want: failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
+		then:    seeDelay,
+		want:    failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
+	},
+	{
+		name:    "B6 RetryIn",
+		handler: []action{returns(middleware.RetryIn(5*time.Hour, errUnavailable))},
+		then:    seeDelay,
+		want:    failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
 	},
 	{
 		name:    "B6 CountBeforeStart",
@@ -179,6 +182,11 @@ var failureScenarios = []scenario{
 		given: skipHandler(middleware.Permanent(errUnavailable)),
 		want:  refunded(outcome{runs: ""}),
 	},
+}
+
+func seeDelay(c *cell) {
+	f := c.stored("a")
+	c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour))
 }
 
 func crash(*call) error { panic("bug") }
