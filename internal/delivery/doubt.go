@@ -29,6 +29,7 @@ const (
 	DoubtUncommitted Doubt = "the handler returned nil or made another call after it had left its transaction unusable"
 	DoubtUnrecorded  Doubt = "the leased handler succeeded, but the database did not record its success"
 	DoubtIntake      Doubt = "the throttled consumer may already have this message"
+	DoubtOrigin      Doubt = "the error may be a conflict or an outage of the inbox's own database, which does not show that the message has failed"
 	DoubtSwallowed   Doubt = "a middleware ignored the error"
 	DoubtRefused     Doubt = "the library rejected a call of the program, which does not show that the message has failed"
 )
@@ -53,36 +54,42 @@ func (d *Delivery) RecordRefusal() {
 	d.journal.hadRefusal = true
 }
 
-// An UncommittedError fails a run whose handler returned nil, but left its transaction aborted or unusable.
-// Such a handler has often found its work already done, so a compensation could undo a success.
-type UncommittedError struct{ Err error }
+// Attach returns err with the doubt d, for a step inside the unit that fails although the message's work may be done.
+// The unit records the doubt of the error with which its run ends. A retried transaction, or an error that the handler
+// has overcome, therefore leaves no doubt behind.
+//
+// An error keeps its first doubt, which comes from the step that is closest to the cause.
+func (d Doubt) Attach(err error) error {
+	if errors.As(err, new(doubtfulError)) {
+		return err
+	}
+	return doubtfulError{error: err, doubt: d}
+}
 
-func (e UncommittedError) Error() string { return e.Err.Error() }
-func (e UncommittedError) Unwrap() error { return e.Err }
+type doubtfulError struct {
+	error
+	doubt Doubt
+}
 
-// An UnrecordedError fails a run whose leased handler returned nil, but too late, or with a success that the
-// database did not record. No rollback undoes the effects of a leased handler, so a compensation would undo a success.
-type UnrecordedError struct{ Err error }
-
-func (e UnrecordedError) Error() string { return e.Err.Error() }
-func (e UnrecordedError) Unwrap() error { return e.Err }
-
-// An IntakeError fails a run of throttle.Intake that cannot tell whether its target, the throttled consumer, has the
-// message. The target may still process the message, so a compensation could undo a success.
-type IntakeError struct{ Err error }
-
-func (e IntakeError) Error() string { return e.Err.Error() }
-func (e IntakeError) Unwrap() error { return e.Err }
+func (e doubtfulError) Unwrap() error { return e.error }
 
 // doubtOf returns the doubt about a run that has returned err, or "".
 func doubtOf(err error) Doubt {
-	switch {
-	case errors.As(err, new(UncommittedError)), onlySaysAborted(err):
+	if onlySaysAborted(err) {
 		return DoubtUncommitted
-	case errors.As(err, new(IntakeError)):
-		return DoubtIntake
-	case errors.As(err, new(UnrecordedError)):
-		return DoubtUnrecorded
+	}
+
+	var doubtful doubtfulError
+	if errors.As(err, &doubtful) {
+		return doubtful.doubt
+	}
+
+	// Package uow marks a conflict or an outage that has left the handler's transaction intact, if it comes from the
+	// same kind of database. It can come from another connection to the inbox's database, or from a savepoint that the
+	// application has rolled back.
+	var foreign interface{ FromAnotherConnection() }
+	if errors.As(err, &foreign) {
+		return DoubtOrigin
 	}
 
 	return ""
@@ -90,7 +97,7 @@ func doubtOf(err error) Doubt {
 
 // onlySaysAborted reports whether err says that an earlier statement has aborted the transaction, without including
 // that statement's error. The handler has then ignored the statement's failure. Such a handler is treated like one that
-// returns nil in an aborted transaction; see [UncommittedError].
+// returns nil in an aborted transaction: it has often found its work already done.
 func onlySaysAborted(err error) bool {
 	if includesFailedStatement(err) {
 		return false

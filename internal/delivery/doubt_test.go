@@ -57,7 +57,7 @@ func TestB14_OnlyAnIgnoredStatementIsADoubt(t *testing.T) {
 		"aborted with a sentinel":            {err: fmt.Errorf("%w: %w", errors.New("repository"), aborted), want: DoubtUncommitted},
 		"aborted, and a failed rollback":     {err: errors.Join(aborted, rollback), want: DoubtUncommitted},
 		"MySQL: rolled back":                 {err: fmt.Errorf("audit: %w", rolledBack), want: DoubtUncommitted},
-		"nil after a failed statement":       {err: UncommittedError{Err: violation}, want: DoubtUncommitted},
+		"nil after a failed statement":       {err: DoubtUncommitted.Attach(violation), want: DoubtUncommitted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, test.want, doubtOf(test.err))

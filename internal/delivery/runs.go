@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -189,7 +188,7 @@ func (d *Delivery) LeaveUnit(run *Run, err error) {
 	counts := err != nil && !inbox.Transient(err)
 	var doubt Doubt
 	if counts {
-		doubt = cmp.Or(doubtOf(err), doubtAboutOrigin(err))
+		doubt = doubtOf(err)
 	}
 
 	d.mu.Lock()

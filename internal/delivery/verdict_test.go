@@ -12,7 +12,7 @@ import (
 
 func TestVerdict(t *testing.T) {
 	declined := errors.New("declined")
-	uncommitted := UncommittedError{Err: declined}
+	uncommitted := DoubtUncommitted.Attach(declined)
 	outer := errors.New("a middleware failed")
 	msg := message.NewMessage("a", nil)
 	otherPart := message.NewMessage("a", nil)
@@ -170,6 +170,10 @@ func TestVerdict(t *testing.T) {
 			},
 			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true},
 		},
+		"an error keeps its first doubt": {
+			func(d *Delivery) { runUnit(d, DoubtUnrecorded.Attach(uncommitted)) },
+			Verdict{Outcome: Failed, Cause: uncommitted, FailedInside: true, PassedOn: true, Doubt: DoubtUncommitted},
+		},
 		"a refusal is no failure of the handler": {
 			func(d *Delivery) { d.RefuseRun(msg, declined) },
 			Verdict{Outcome: Failed, Cause: declined, Doubt: DoubtRefused},
@@ -198,7 +202,7 @@ func TestEndlessTriesRetainFewRuns(t *testing.T) {
 	d := new(Delivery)
 	msg := message.NewMessage("a", nil)
 	d.LeaveUnit(d.EnterUnit(msg), nil)
-	d.LeaveUnit(d.EnterUnit(msg), UncommittedError{Err: errors.New("aborted")})
+	d.LeaveUnit(d.EnterUnit(msg), DoubtUncommitted.Attach(errors.New("aborted")))
 
 	for range 1000 {
 		d.LeaveUnit(d.EnterUnit(msg), inbox.ErrStore)

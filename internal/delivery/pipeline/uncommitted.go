@@ -14,16 +14,16 @@ import (
 )
 
 // MarkIfUncommitted returns err, the result of a step between a handler's success and the end of its commit. If the
-// transaction was already aborted or unusable, the result is a [delivery.UncommittedError]. An error that rejects the
+// transaction was already aborted or unusable, the result has [delivery.DoubtUncommitted]. An error that rejects the
 // handler's work, such as a deferred constraint or an invalid outgoing message, is returned unchanged.
 //
-// The distinction matters if the message becomes dead. After an UncommittedError, its dead hook does not run, because
+// The distinction matters if the message becomes dead. After that doubt, its dead hook does not run, because
 // the handler has reported a success that a compensation could undo.
 func MarkIfUncommitted(err error) error {
 	if err == nil || !showsUnusableTx(err) {
 		return err
 	}
-	return delivery.UncommittedError{Err: err}
+	return delivery.DoubtUncommitted.Attach(err)
 }
 
 // showsUnusableTx reports whether err shows that the transaction was aborted, had ended, or had lost its connection.
