@@ -22,7 +22,7 @@ type holder struct {
 	delaysOthers <-chan struct{}
 }
 
-// newHolder starts the hold limit of a delivery. After [pipeline.ErrNackBackoffElapsed], the pipeline runs its stages
+// newHolder starts the hold limit of a delivery. After [delivery.NackBackoffElapsed], the pipeline runs its stages
 // again for the same unacked message. The broker's ack timeout has kept running, so newHolder then takes the earlier
 // limit from Delivery.HoldUntil, and clears that field.
 func newHolder(j *job) holder {

@@ -26,7 +26,12 @@ var errNacked = pipeline.ErrNacked
 // transient error from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for
 // their own, and redeliver the message indefinitely. Only errors that a stage has marked with
 // [pipeline.MarkAsLibraryError] stay transient.
-var countErrorsAsAttempts = pipeline.MapError(pipeline.CountAsAttemptUnlessLibraryError)
+func countErrorsAsAttempts(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		return produced, pipeline.CountAsAttemptUnlessLibraryError(err)
+	}
+}
 
 // errorOrNack returns the error of a run whose handler has returned err. A run that has nacked msg fails even
 // if err is nil.
@@ -132,20 +137,8 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 		if alreadyClassified {
 			return produced, err
 		}
-		return nil, explainInterruption(delivery.FromContext(ctx), err)
+		return nil, pipeline.ErrorOfCanceledDelivery(delivery.FromContext(ctx), err)
 	}
-}
-
-// explainInterruption wraps the error of a canceled delivery. If the handler has used up its own time limit, the result
-// counts as an attempt. Any other cancellation becomes [inbox.ErrInterrupted], which does not count. d may be nil.
-func explainInterruption(d *delivery.Delivery, err error) error {
-	if d.ExceededHandleTimeout() {
-		return fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
-	}
-	if d.FailedAfterFullAckDeadline() {
-		return fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
-	}
-	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 }
 
 // isPaused reports whether the handler was not started because its consumer is paused.

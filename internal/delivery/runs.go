@@ -28,6 +28,7 @@ type journal struct {
 
 	// conclusion is what an outer stage has made of the runs so far. It is obsolete once a run or try follows.
 	conclusion conclusion
+	rerun      Rerun // see [Delivery.RequestRerun]
 
 	passedOnEarlier bool // see [Delivery.MarkPassedOn]
 	hadRefusal      bool // see [Delivery.RecordRefusal]
@@ -337,6 +338,7 @@ func (r *Run) hasReturned() bool { return r.call != noCall && r.call != callOpen
 func (j *journal) beginTry() {
 	j.try++
 	j.conclusion = conclusion{}
+	j.rerun = NoRerun
 }
 
 // runsSince returns the runs of the given try and of later ones.

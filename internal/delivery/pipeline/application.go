@@ -26,10 +26,10 @@ var errCompensated = fmt.Errorf("the message is dead and its dead hook has commi
 // corrects their result with what [Stages.insideMiddlewares] has recorded.
 func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.FromContext(msg.Context())
+		ctx := msg.Context()
+		d := delivery.FromContext(ctx)
 
-		pausable := s.Pause != nil
-		if pausable && s.Pause.Cache.Paused(msg.Context(), s.Pause.Consumer(msg)) {
+		if s.Pause != nil && s.Pause.Cache.Paused(ctx, s.Pause.Consumer(msg)) {
 			return nil, delivery.ErrPaused // the pause began during a backoff
 		}
 
@@ -43,37 +43,56 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 		}
 		err = s.Pause.pauseIfRequested(msg, err) // a middleware can make the request too
 
-		// A pause has stopped a run, and the middlewares may have replaced or dropped that error. Restore ErrPaused, so
-		// that the message waits instead of being acked, retried or dead-lettered.
-		if pausable && d.Verdict().Calls.Paused {
-			return nil, delivery.ErrPaused
-		}
-
-		// Code that receives no context of the delivery cannot record its refusal there. That applies to a message
-		// whose context a middleware has replaced, and to a call in a goroutine that the handler has started.
-		if errors.Is(err, ErrContextLost) || errors.Is(err, uow.ErrNoTransaction) {
-			d.RecordRefusal()
-		}
-
-		return produced, s.Outages.reconcileError(d, msg, err)
+		return s.endTry(ctx, msg, produced, err)
 	}
 }
 
-// blameMiddlewares makes an error of the application's middlewares count as an attempt, even if it looks transient. It
-// leaves the error unchanged if a stage of the library has caused it.
-func blameMiddlewares(d *delivery.Delivery, err error) error {
-	if err == nil || !inbox.Transient(err) {
-		return err
+// endTry returns the result with which the outer stages continue, after the application's middlewares have returned
+// produced and err. It collects the facts for [tryResult.reconcile], and records what follows from them. ctx is the
+// context with which the try began.
+func (s *Stages) endTry(
+	ctx context.Context,
+	msg *message.Message,
+	produced []*message.Message,
+	err error,
+) ([]*message.Message, error) {
+	d := delivery.FromContext(ctx)
+	halt := d.Halted()
+	result := tryResult{returned: err, verdict: d.Verdict()}
+
+	// A pause has stopped a run, and the middlewares may have replaced or dropped that error. Restore ErrPaused, so
+	// that the message waits instead of being acked, retried or dead-lettered.
+	if s.Pause != nil && result.verdict.Calls.Paused {
+		return nil, delivery.ErrPaused
 	}
 
-	// The application's middlewares can include a stage of the library, such as middleware.Leased. Its transient error
-	// has not passed insideMiddlewares, so it lacks the mark of MarkAsLibraryError, and only the recorded result shows
-	// its origin.
-	if v := d.Verdict(); v.FailedInside && inbox.Transient(v.Cause) {
-		return err
+	if err == nil && result.verdict.Calls.LastErr == nil && halt == nil {
+		return produced, nil
 	}
 
-	return CountAsAttemptUnlessLibraryError(err)
+	// Code that receives no context of the delivery cannot record its refusal there. That applies to a message
+	// whose context a middleware has replaced, and to a call in a goroutine that the handler has started.
+	if errors.Is(err, ErrContextLost) || errors.Is(err, uow.ErrNoTransaction) {
+		d.RecordRefusal()
+	}
+
+	result.isCanceled = d.Err() != nil
+	result.isConflict = halt != nil && halt.Reason == delivery.IDReused
+	result.isPoisoned = err == nil && sentToPoisonQueue(d, msg)
+
+	if result.mayOpenCircuitBreaker() {
+		s.Outages.record()
+	}
+	result.followsOutage = s.Outages.hasRecent()
+
+	rerun, err := result.reconcile()
+
+	// A subscriber whose transaction was rolled back must get the message back immediately.
+	if s.SubscriberTx.Interruption(ctx) == nil {
+		d.RequestRerun(rerun)
+	}
+
+	return produced, err
 }
 
 // insideMiddlewares runs directly inside the application's middlewares. It records how each run has ended, before
@@ -103,36 +122,6 @@ func reportPause(d *delivery.Delivery, msg *message.Message, err error) {
 	if errors.Is(err, delivery.ErrPaused) || d.Verdict().Calls.Paused {
 		d.EndCall(d.BeginCall(msg), err)
 	}
-}
-
-// errorOfRun returns the error that the application's middlewares receive from a run that has returned err.
-func (s *Stages) errorOfRun(ctx context.Context, err error) error {
-	d := delivery.FromContext(ctx)
-	if err == nil && d.SkippedAsCompensated() {
-		err = errCompensated
-	}
-	if err == nil {
-		return nil
-	}
-
-	// If the run has used watermill-sql's transaction without joining it, the message will be redelivered.
-	if interrupted := s.SubscriberTx.Interruption(ctx); interrupted != nil {
-		err = interrupted
-	}
-
-	switch {
-	case inbox.Transient(err): // a stage has already decided that the error does not count
-	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
-		// The delivery was canceled, for example by a shutdown, so the failure does not count. A missed ack deadline
-		// does count, because a handler that is always too slow must run out of attempts.
-		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
-	case IsBareCancel(err):
-		// The delivery was not interrupted, but the outer stages would take a bare context.Canceled for a shutdown.
-		err = CountAsAttempt(err)
-	}
-
-	// A transient error must still not count when the middlewares return it.
-	return MarkAsLibraryError(err)
 }
 
 // aroundHandler runs directly outside the handler. It keeps the handler from starting during a pause, fails a run that

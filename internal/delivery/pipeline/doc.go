@@ -6,7 +6,7 @@
 //
 //   - settle.go is the outer stage that acks or nacks. rerun.go decides whether it runs the message again.
 //   - application.go has the stages around the application's middlewares and handler.
-//   - blame.go and verdict.go decide whether a failure counts as an attempt.
+//   - blame.go decides whether a failure counts as an attempt. outages.go and poison.go provide facts for it.
 //   - commit.go and uncommitted.go classify the errors between a handler's success and its commit.
 //   - pause.go, reply.go, subscriber_tx.go and unpublishable.go each have the stages of one feature.
 //   - validate.go checks the settings that router.Router and middleware.Chain share.

@@ -12,14 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-var (
-	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
-	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
-	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
-	// ErrNackBackoffElapsed is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked].
-	// The handler's copy of the message stays nacked, so [Stages.ackOrNack] must run the stages again with a new copy.
-	ErrNackBackoffElapsed = fmt.Errorf("%w", ErrNacked)
-)
+// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
+// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
+var ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
 
 // RerunPolicy decides when the stages run again for a broker's message that stays unacked. Unlike a redelivery by the
 // broker, such a rerun cannot discard the message or use up its delivery limit.
@@ -81,12 +76,13 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 	if r.failedRuns == 1 {
 		r.firstErr = err
 	}
+	requested := d.TakeRerun()
 
 	// Transient is false if the application's code has returned ErrNacked as its own error, which is an ordinary
 	// failure.
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
-	if nacked && errors.Is(err, ErrNackBackoffElapsed) {
-		return true // the backoff has already elapsed
+	if nacked && requested == delivery.NackBackoffElapsed {
+		return true
 	}
 
 	// If the broker should deliver the message again, but a nack would discard it, the message must run again here.
@@ -105,11 +101,12 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 	// middleware is an open circuit breaker, each redelivery fails immediately, so nacks would soon exhaust the
 	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, so DeadlineShortened
 	// keeps a missed deadline from counting as an attempt.
-	if errors.Is(err, errInterruptionHidden) && mayWait {
+	interruptionIsHidden := requested == delivery.InterruptionReplaced || requested == delivery.InterruptionDropped
+	if interruptionIsHidden && mayWait {
 		d.DeadlineShortened.Store(true)
 
 		delay := minRerunDelay
-		if errors.Is(err, errInterruptionDropped) {
+		if requested == delivery.InterruptionDropped {
 			// The middleware may act on each failure, for example by publishing a copy.
 			delay = r.backoff(maxDiscardDelay)
 		}
