@@ -163,17 +163,9 @@ func Recover(next message.HandlerFunc) message.HandlerFunc {
 func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if err != nil {
-			err = shortError{err}
-		}
-		return produced, err
+		return produced, pipeline.ShortenError(err)
 	}
 }
 
-const shortErrorLength = 1024 - len("…") // Google Cloud Pub/Sub limits an attribute to 1,024 bytes
-
-// shortError has the truncated text of the error that it wraps.
-type shortError struct{ error }
-
-func (e shortError) Error() string { return inbox.Clean(e.error.Error(), shortErrorLength) }
-func (e shortError) Unwrap() error { return e.error }
+// shortErrorLength also limits the errors in log lines.
+const shortErrorLength = pipeline.ShortErrorLength

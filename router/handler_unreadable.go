@@ -22,34 +22,32 @@ import (
 // value, such as the encoded AMQP headers, lets the subscriber decode the message again on replay.
 const metadataUnread = "watermill_inbox_unread"
 
-// rejectUnreadable returns a permanent error for a message that the subscriber's marshaler could
+// checkReadable returns a permanent error for a message that the subscriber's marshaler could
 // not decode, so neither the application's middlewares nor the handler see the message.
 //
 // If neither an inbox nor a dead-letter topic can keep the message, it also tells the subscriber to reject the
 // message at the broker. A Kafka record cannot be rejected, and is retried instead.
-func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		unread := delivery.UnreadableIn(msg.Context())
-		if unread == nil {
-			// decodeAgain sets this error if a replayed message is still unreadable.
-			if stored := delivery.StoredOf(msg); stored != nil && stored.DecodeErr != nil {
-				return nil, middleware.Permanent(stored.DecodeErr)
-			}
-			return next(msg)
+func (h *handler) checkReadable(msg *message.Message) error {
+	unread := delivery.UnreadableIn(msg.Context())
+	if unread == nil {
+		// decodeAgain sets this error if a replayed message is still unreadable.
+		if stored := delivery.StoredOf(msg); stored != nil && stored.DecodeErr != nil {
+			return middleware.Permanent(stored.DecodeErr)
 		}
+		return nil
+	}
 
-		remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
-		if !h.plan.hasInbox && h.plan.onFailure != failTopic {
-			unread.Reject()
-			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
-			if h.plan.transport.OrdersRecordsByKey {
-				remedy = "the handler has no inbox or dead-letter topic, so the message is retried and blocks its key"
-			}
+	remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
+	if !h.plan.hasInbox && h.plan.onFailure != failTopic {
+		unread.Reject()
+		remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
+		if h.plan.transport.OrdersRecordsByKey {
+			remedy = "the handler has no inbox or dead-letter topic, so the message is retried and blocks its key"
 		}
+	}
 
-		return nil, delivery.UnreadableError{
-			Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy),
-		}
+	return delivery.UnreadableError{
+		Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy),
 	}
 }
 

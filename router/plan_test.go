@@ -495,10 +495,10 @@ func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 		return stageCounts{outer: len(stages.Outer()), inner: len(stages.Inner())}
 	}
 
-	assert.Equal(t, stageCounts{outer: 10, inner: 7}, count(setup{}),
-		"inner: SkipStored, Seen, UnitOfWork, Inbox, RefuseOutput")
-	assert.Equal(t, stageCounts{outer: 9, inner: 3}, count(setup{noInbox: true}), "no SubscriberTx; inner: UnitOfWork")
-	assert.Equal(t, stageCounts{outer: 10, inner: 6}, count(setup{own: SubscriberConfig{Mode: Leased}}),
-		"inner: SkipStored, Seen, Leased, RefuseOutput")
-	assert.Equal(t, stageCounts{outer: 10, inner: 3}, count(setup{batch: &BatchConfig{}}))
+	assert.Equal(t, stageCounts{outer: 8, inner: 7}, count(setup{}),
+		"inner: CheckIdentity, Seen, UnitOfWork, Inbox, RefuseOutput")
+	assert.Equal(t, stageCounts{outer: 7, inner: 3}, count(setup{noInbox: true}), "no SubscriberTx; inner: UnitOfWork")
+	assert.Equal(t, stageCounts{outer: 8, inner: 6}, count(setup{own: SubscriberConfig{Mode: Leased}}),
+		"inner: CheckIdentity, Seen, Leased, RefuseOutput")
+	assert.Equal(t, stageCounts{outer: 8, inner: 3}, count(setup{batch: &BatchConfig{}}))
 }

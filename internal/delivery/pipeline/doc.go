@@ -5,6 +5,7 @@
 // not public middlewares:
 //
 //   - settle.go is the outer stage that acks or nacks. rerun.go decides whether it runs the message again.
+//   - try.go is the stage that turns a panic or an unreadable message into an error.
 //   - application.go has the stages around the application's middlewares and handler.
 //   - blame.go decides whether a failure counts as an attempt. outages.go and poison.go provide facts for it.
 //   - commit.go and uncommitted.go classify the errors between a handler's success and its commit.

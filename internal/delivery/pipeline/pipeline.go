@@ -24,7 +24,6 @@ type Stages struct {
 
 	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
 	RequeueAll bool                   // applies Requeue after every error
-	CustomID   bool                   // the message ID is not the UUID
 	Rerun      RerunPolicy            // reruns the stages where a nack would discard the message or loop
 	Pause      *Pause                 // makes the stages obey a pause of the consumer
 	Outages    *Outages               // is shared by the handlers of a router; must not be nil
@@ -32,6 +31,8 @@ type Stages struct {
 	SubscriberTx *SubscriberTx
 	// Unpublishable keeps a message from committing again if its output has found no publisher.
 	Unpublishable *Unpublishable
+	// CheckReadable returns an error for a message that the marshaler could not decode.
+	CheckReadable func(*message.Message) error
 
 	Telemetry              message.HandlerMiddleware // records the span and counts nacks
 	AckAfterJoinedRollback message.HandlerMiddleware // acks a message after the subscriber's transaction, which it joined, is rolled back
@@ -41,20 +42,15 @@ type Stages struct {
 	// MarkUnreadable adds a metadata entry to an undecodable message that is stored as dead, so
 	// that a replay decodes it again. A message sent to the dead-letter topic does not get the
 	// entry.
-	MarkUnreadable   message.HandlerMiddleware
-	DeadLetter       message.HandlerMiddleware // publishes a failed message and acks it
-	Interrupted      message.HandlerMiddleware // makes the error of a canceled delivery transient
-	Retry            message.HandlerMiddleware // logs failures and retries in the process
-	ShortErrors      message.HandlerMiddleware // truncates error texts
-	Recover          message.HandlerMiddleware // converts panics to errors
-	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
-	Limit            message.HandlerMiddleware // limits the concurrent runs of the inner stages
+	MarkUnreadable message.HandlerMiddleware
+	DeadLetter     message.HandlerMiddleware // publishes a failed message and acks it
+	Interrupted    message.HandlerMiddleware // makes the error of a canceled delivery transient
+	Retry          message.HandlerMiddleware // logs failures and retries in the process
+	Limit          message.HandlerMiddleware // limits the concurrent runs of the inner stages
 
 	Rehearsal   message.HandlerMiddleware // lets package routertest interrupt a run; nil in production
 	CheckOrder  message.HandlerMiddleware // fails a message whose ordering key has changed since its delivery
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
-	AmbiguousID message.HandlerMiddleware // see [Attempts.ReportAmbiguousID]
-	SkipStored  message.HandlerMiddleware // see [Attempts.SkipStored]
 	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
 	Transaction message.HandlerMiddleware // begins the transaction, or takes the lease
 	Inbox       message.HandlerMiddleware // inserts the inbox row, or skips a duplicate
@@ -78,12 +74,14 @@ type Stages struct {
 	FailIgnored  message.HandlerMiddleware // see [Attempts.FailIgnored]
 }
 
-// Application describes the application's middlewares around a handler.
+// Application describes the application's code around a handler.
 type Application struct {
-	// HasNoMiddlewares is set if there are known to be none.
+	// HasNoMiddlewares is set if the application is known to have no middlewares.
 	HasNoMiddlewares bool
 	// HasJoiner is set if they run while the subscriber's transaction holds a connection, which may be the only one.
 	HasJoiner bool
+	// HasCustomID is set if a function of the application provides the message ID.
+	HasCustomID bool
 }
 
 // Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the following stages.
@@ -98,12 +96,9 @@ type Attempts interface {
 	// MayDeadLetter reports whether the message of a failed delivery may go to the dead-letter topic. It may not if
 	// the message is processed or a duplicate, or if the delivery is halted or has lost its lease on a stored message.
 	MayDeadLetter(msg *message.Message) bool
-	// SkipStored is a stage inside the application's middlewares. It keeps a stored message from the handler if it
-	// is only a copy of a message that is retrying or dead in another row.
-	SkipStored(next message.HandlerFunc) message.HandlerFunc
-	// ReportAmbiguousID is a stage inside the application's middlewares. It reports a record whose ID
-	// differs from its ID under watermill-kafka; see identity.UUIDAmbiguous.
-	ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc
+	// CheckIdentity is a stage inside the application's middlewares, where a message has its final ID. It reports an ID
+	// that is ambiguous, and keeps a stored message from the handler if it is only a copy of another row.
+	CheckIdentity(next message.HandlerFunc) message.HandlerFunc
 	// FailIgnored is a stage for the handler of a cqrs processor. It rolls back a run in which the processor ignores
 	// the message, and returns [delivery.ErrIgnored] if that message must run. No stage between it and the processor may
 	// replace the message's context.
@@ -114,14 +109,13 @@ type Attempts interface {
 // of those after it, so Attempts and DeadLetter see only a failure that has outlasted Retry, and Retry sees a panic as
 // an error.
 func (s Stages) Outer() []message.HandlerMiddleware {
-	var watchTx, trackOutput, rejectCommitted message.HandlerMiddleware
+	var watchTx, trackOutput message.HandlerMiddleware
 	if s.SubscriberTx != nil {
 		watchTx = s.SubscriberTx.interruptOnTxUse
 	}
 
 	if s.Unpublishable != nil {
 		trackOutput = s.Unpublishable.trackOutput
-		rejectCommitted = s.Unpublishable.rejectCommitted
 	}
 
 	return withoutNil(
@@ -135,10 +129,7 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 		s.Interrupted,
 		s.Retry,
 		watchTx,
-		s.ShortErrors,
-		s.Recover,
-		s.RejectUnreadable,
-		rejectCommitted,
+		s.guardTry,
 		s.Limit,
 		s.outsideMiddlewares,
 	)
@@ -152,7 +143,13 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 		transaction = withoutNil(s.sharedUnlessRedelivered(transaction))
 	}
 
-	stages := withoutNil(s.Rehearsal, s.insideMiddlewares, s.CheckOrder, s.FormerName, s.AmbiguousID, s.SkipStored)
+	var checkIdentity message.HandlerMiddleware
+	applicationAffectsID := s.Application.HasCustomID || !s.Application.HasNoMiddlewares
+	if s.Attempts != nil && applicationAffectsID {
+		checkIdentity = s.Attempts.CheckIdentity
+	}
+
+	stages := withoutNil(s.Rehearsal, s.insideMiddlewares, s.CheckOrder, s.FormerName, checkIdentity)
 	stages = append(stages, transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)

@@ -29,7 +29,7 @@ func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 		// Watermill's subscriber decorators have just run. If one has replaced the message, AfterDecorators starts a new
 		// delivery. A retry from the inbox may have been stored with the decorators' changes, which they have now
 		// applied twice. AfterDecorators then restores the stored version.
-		uuidIsID := !s.CustomID
+		uuidIsID := !s.Application.HasCustomID
 		delivery.AfterDecorators(msg, uuidIsID)
 
 		ctx := msg.Context()

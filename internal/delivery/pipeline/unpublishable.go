@@ -124,17 +124,6 @@ func (u *Unpublishable) trackOutput(next message.HandlerFunc) message.HandlerFun
 	}
 }
 
-// rejectCommitted fails a message that has already committed. It runs inside the retry and dead-letter stages, which
-// treat its error like a handler's.
-func (u *Unpublishable) rejectCommitted(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		if u.hasCommitted(delivery.FromContext(msg.Context())) {
-			return nil, errCommittedWithoutPublisher
-		}
-		return next(msg)
-	}
-}
-
 // WrapPublisher returns the publisher that Watermill must use for the handler, and makes [Unpublishable.trackOutput]
 // let returned messages through to that publisher. The argument own is the publisher that the application has passed,
 // and decorated is that publisher inside its decorators. Only a call shows whether a decorator or a nil pointer can
@@ -158,7 +147,7 @@ type watchedPublisher struct {
 }
 
 // Publish calls the publisher. If the result shows that the handler has none, Publish records the incoming message, so
-// that [Unpublishable.rejectCommitted] fails its redeliveries. Watermill calls Publish only with at least one message.
+// that [Stages.checkMessage] fails its redeliveries. Watermill calls Publish only with at least one message.
 func (p watchedPublisher) Publish(topic string, messages ...*message.Message) error {
 	// Watermill passes on the messages that trackOutput has seen, so the first one leads to the delivery that returned
 	// them.
