@@ -20,9 +20,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -190,7 +190,7 @@ func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	b := onSQLite(t)
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}})
 	require.NoError(t, err)
-	queue := queueapi.NewSQL(b.inbox.UnitOfWork()).Scope("billing")
+	queue := queuetest.Inbox(b.inbox.UnitOfWork(), "billing")
 
 	claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "worker", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)

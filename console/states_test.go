@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -32,7 +33,7 @@ func (b *bench) accept(t *testing.T, id string, due time.Time) {
 }
 
 // rejectNext claims the first due message of a queue and fails it, with a retry after delay.
-func rejectNext(t *testing.T, queue *outboxstore.Store, delay time.Duration) {
+func rejectNext(t *testing.T, queue outboxstore.Source, delay time.Duration) {
 	t.Helper()
 	claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "worker", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)
@@ -41,8 +42,8 @@ func rejectNext(t *testing.T, queue *outboxstore.Store, delay time.Duration) {
 	require.NoError(t, err)
 }
 
-func (b *bench) billingQueue() *outboxstore.Store {
-	return queueapi.NewSQL(b.inbox.UnitOfWork()).Scope("billing").Store
+func (b *bench) billingQueue() *queuetest.InboxQueue {
+	return queuetest.Inbox(b.inbox.UnitOfWork(), "billing")
 }
 
 // unfinished creates pending, scheduled and retrying messages in the inbox and the outbox.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // A message that Accept stored already has an inbox row, so an insert cannot deduplicate its delivery. The
@@ -92,7 +92,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	fenced := make([]bool, len(keys))
 
 	claims := make([]*rowClaim, len(keys))
-	leases := make([]outboxstore.Lease, len(keys))
+	leases := make([]queue.Lease, len(keys))
 	for i, key := range keys {
 		c := acceptedClaim(s.db.Work(), key) // not nil, because fence receives only the keys of accepted messages
 		claims[i] = c
@@ -149,7 +149,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 // Like the insert of an inbox row, it also keeps the library's tables reachable if the handler changes search_path.
 func (s *sqlDedup) markProcessedIfLeased(
 	ctx context.Context,
-	leases []outboxstore.Lease,
+	leases []queue.Lease,
 ) (seqs map[int64]bool, err error) {
 	statement, args := s.fenceStatement(leases)
 	seqs = make(map[int64]bool, len(leases))
@@ -237,7 +237,7 @@ func (r *fencedRow) parse() (seq int64, err error) {
 
 // fenceStatement returns the name and arguments of the statement that marks the leased messages as
 // processed.
-func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string, args []any) {
+func (s *sqlDedup) fenceStatement(leases []queue.Lease) (statement string, args []any) {
 	if len(leases) == 1 && s.sql.hasFenceOne {
 		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}
 	}
@@ -245,7 +245,7 @@ func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string,
 }
 
 // leaseList encodes leases as JSON, for use as a single statement parameter.
-func leaseList(leases []outboxstore.Lease) string {
+func leaseList(leases []queue.Lease) string {
 	type wireLease struct {
 		Seq        int64  `json:"seq"`
 		LeaseToken string `json:"lease_token"`

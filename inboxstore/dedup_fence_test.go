@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -17,15 +17,15 @@ func (unconnected) Validate() error { return nil }
 
 // B4: a single message is marked as processed with the cheaper statement, if the dialect has it.
 func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
-	one := []outboxstore.Lease{{Seq: 1, Receipt: "r"}}
+	one := []queue.Lease{{Seq: 1, Receipt: "r"}}
 
 	for _, test := range []struct {
 		dialect dialect.Dialect
-		leases  []outboxstore.Lease
+		leases  []queue.Lease
 		want    string
 	}{
 		{dialect: dialect.Postgres, leases: one, want: "fence_one"},
-		{dialect: dialect.Postgres, leases: append(one, outboxstore.Lease{Seq: 2, Receipt: "r"}), want: "fence"},
+		{dialect: dialect.Postgres, leases: append(one, queue.Lease{Seq: 2, Receipt: "r"}), want: "fence"},
 		{dialect: dialect.SQLite, leases: one, want: "fence"},
 	} {
 		store := New(uow.New(unconnected{}, test.dialect))

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -18,7 +19,7 @@ import (
 func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMemory(uow.NewMemory())
-		claims := make(chan []outboxstore.Claimed, 1)
+		claims := make(chan []*queue.Row, 1)
 
 		// These are the steps of Accept, with a claim between the commits of the two rows.
 		require.NoError(t, m.work.Do(t.Context(), func(ctx context.Context) error {
@@ -29,7 +30,7 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 
 			require.NoError(t, uow.AfterCommit(ctx, func() {
 				go func() {
-					request := outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour}
+					request := queue.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour}
 					claimed, _ := m.queue.openQueue("billing").Claim(t.Context(), request)
 					claims <- claimed
 				}()

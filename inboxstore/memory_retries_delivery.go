@@ -6,16 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // This file lets a Subscriber deliver the retry queue of a Memory. That queue holds messages from brokers that have
 // failed, were replayed, or wait behind an ordering key. The subscriber's engine claims entries, renews their
 // leases, and reports each result through Complete, Release or Reject. An entry's lease token is empty while it has no
-// lease. The methods that take leases return how many of those were still current.
+// lease. The methods that take leases skip those that are lost, and do not report them.
 
 // memoryRetrySource is one subscription's view of a consumer's retry queue. An empty topic selects all topics.
 type memoryRetrySource struct {
@@ -49,8 +48,8 @@ func (s memoryRetrySource) WakeAtCursors() { s.WakeUp() }
 // start before that change takes effect.
 func (s memoryRetrySource) Claim(
 	_ context.Context,
-	request outboxstore.ClaimRequest,
-) (claimed []outboxstore.Claimed, _ error) {
+	request queue.ClaimRequest,
+) (claimed []*queue.Row, _ error) {
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
 
@@ -76,15 +75,15 @@ func (s memoryRetrySource) Claim(
 		// header.
 		e.Message.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
-		c := outboxstore.Claimed{
-			Lease:      outboxstore.Lease{Seq: r.seq, Receipt: r.leaseToken},
-			Envelope:   e,
+		claimed = append(claimed, &queue.Row{
+			Lease:      queue.Lease{Seq: r.seq, Receipt: r.leaseToken},
+			Envelope:   queue.Envelope(e),
 			Attempt:    r.claims,
 			Rejections: r.attempts,
 			Until:      r.leaseUntil,
-		}
-		backend.Set(&c, storage.InboxColumns{Digest: r.key.Digest, MustRun: r.mustRun})
-		claimed = append(claimed, c)
+			Bytes:      queue.MessageBytes(e.Message),
+			Inbox:      storage.InboxColumns{Digest: r.key.Digest, MustRun: r.mustRun},
+		})
 
 		size += int64(len(e.Message.Payload))
 		if len(claimed) == request.Limit || size >= request.MaxBytes {
@@ -134,44 +133,40 @@ func (s memoryRetrySource) claimableRetries(now time.Time) (claimable []*memoryR
 	return claimable
 }
 
-// updateIfLeased calls fn on the retry that lease refers to. It returns the number of retries changed: 1,
-// or 0 if the lease is lost.
-func (s memoryRetrySource) updateIfLeased(lease outboxstore.Lease, fn func(*memoryRetry)) int {
+// updateIfLeased calls fn on the retry that lease refers to, unless the lease is lost.
+func (s memoryRetrySource) updateIfLeased(lease queue.Lease, fn func(*memoryRetry)) {
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
 
 	for _, r := range s.retries.records.retrying {
 		if r.seq == lease.Seq && r.leaseToken == lease.Receipt {
 			fn(r)
-			return 1
+			return
 		}
 	}
-
-	return 0
 }
 
-// Complete deletes acked messages from the retry queue. It ignores the request to keep finished rows, because the
-// retry queue holds only unfinished messages.
-func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
+// Complete deletes acked messages from the retry queue.
+func (s memoryRetrySource) Complete(_ context.Context, leases []queue.Lease) error {
 	for _, lease := range leases {
-		n += s.updateIfLeased(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })
+		s.updateIfLeased(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })
 	}
-	return n, nil
+	return nil
 }
 
 // Renew makes the leases expire d from now.
-func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, d time.Duration) (n int, _ error) {
+func (s memoryRetrySource) Renew(_ context.Context, leases []queue.Lease, d time.Duration) error {
 	for _, lease := range leases {
-		n += s.updateIfLeased(lease, func(r *memoryRetry) { r.leaseUntil = time.Now().Add(d) })
+		s.updateIfLeased(lease, func(r *memoryRetry) { r.leaseUntil = time.Now().Add(d) })
 	}
-	return n, nil
+	return nil
 }
 
 // Release ends leases, so that the retries can be claimed again. A retry keeps its due time unless the release has
 // a delay.
-func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
+func (s memoryRetrySource) Release(_ context.Context, releases []queue.Release) error {
 	for _, release := range releases {
-		n += s.updateIfLeased(release.Lease, func(r *memoryRetry) {
+		s.updateIfLeased(release.Lease, func(r *memoryRetry) {
 			r.leaseToken = ""
 			if release.Delay > 0 {
 				r.due = time.Now().Add(release.Delay)
@@ -179,10 +174,10 @@ func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Rel
 		})
 	}
 
-	return n, nil
+	return nil
 }
 
 // Reject ends the leases of nacked retries. It counts no failure, because Postpone does that.
-func (s memoryRetrySource) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
+func (s memoryRetrySource) Reject(ctx context.Context, rejections []storage.Rejection) error {
 	return s.Release(ctx, asReleases(rejections))
 }

@@ -112,8 +112,8 @@ func consumersOf(queues []string) []string {
 // stats returns the statistics of one queue. Pass a consumer's name for its accepted and dead
 // messages, or the name of its retry queue.
 func (s *sqlQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
-	stats, err := s.forConsumer(consumer).Stats(ctx)
-	return stats, wrap("count stored messages", err)
+	stats, err := s.forConsumer(consumer).Stats(ctx, outboxstore.StatsLimit)
+	return outboxstore.Stats(stats), wrap("count stored messages", err)
 }
 
 // prefetchedCounter is a store whose counts were read in advance. It queries the store only for the

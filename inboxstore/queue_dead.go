@@ -21,7 +21,7 @@ import (
 
 // appendOverDead appends envelopes to the consumer's queue, and then resolves those whose IDs have dead letters.
 func (s *sqlQueue) appendOverDead(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
-	results, err := s.forConsumer(consumer).Insert(ctx, envelopes)
+	results, err := s.appender.Insert(ctx, s.forConsumer(consumer), envelopes)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (s *sqlQueue) resolveDead(
 		remaining[n] = envelopes[i]
 	}
 
-	appended, err := s.forConsumer(consumer).Insert(ctx, remaining)
+	appended, err := s.appender.Insert(ctx, s.forConsumer(consumer), remaining)
 	if err != nil {
 		return err
 	}

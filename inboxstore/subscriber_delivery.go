@@ -17,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -96,7 +95,7 @@ func (d *deliverer) Deliver(ctx context.Context, row *queue.Row) queue.Result {
 func (d *deliverer) send(ctx context.Context, row *queue.Row) queue.Result {
 	// Decode changes msg: it removes the library's header from the stored message, and returns what that header says
 	// about the message's origin.
-	msg := queueapi.NewMessage(row)
+	msg := row.Envelope.NewMessage()
 	origin := rowformat.Decode(d.queue, msg)
 
 	// A retry has a time limit only if its broker had an ack deadline, and then gets the longer of that and

@@ -8,8 +8,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -20,12 +20,12 @@ import (
 // noteRenewal records until as the new expiry of the leases that a renewal has extended. err is the renewal's error,
 // which lists the leases that it has skipped. noteRenewal also advances s.untrackedLeaseUntil, the expiry that a
 // claimed message gets when its delivery begins.
-func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
-	var skipped []outboxstore.Lease
+func (s *trackedQueue) noteRenewal(leases []queue.Lease, until time.Time, err error) {
+	var skipped []queue.Lease
 
 	// The callback collects the skipped leases and removes them all from the error, so only another kind of error
 	// remains.
-	otherErr := filterLostLeases(err, func(l outboxstore.Lease) bool {
+	otherErr := filterLostLeases(err, func(l queue.Lease) bool {
 		skipped = append(skipped, l)
 		return false
 	})
@@ -50,12 +50,12 @@ func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, 
 //
 // [trackedQueue.Renew] calls it with the error of each renewal.
 func (s *trackedQueue) signalNotRenewed(err error) {
-	var lost *outboxstore.LeaseLostError
+	var lost *queue.LostLeasesError
 	if !errors.As(err, &lost) {
 		return
 	}
 
-	for _, l := range lost.Lost {
+	for _, l := range lost.Leases {
 		if c := s.claimFor(l); c != nil {
 			c.mu.Lock()
 			select {
@@ -105,14 +105,14 @@ func (c *rowClaim) isStoringFailure() bool {
 //
 // Like the queue's writes, its queries continue during a graceful shutdown, until the engine's shutdown deadline.
 func (s *trackedQueue) ignoreObsoleteLeases(ctx context.Context, err error) error {
-	if !errors.Is(err, outboxstore.ErrLeaseLost) {
+	if !reportsLostLeases(err) {
 		return err
 	}
 
 	ctx, cancel := storage.ForResults(uow.Detach(ctx), detachedTimeout)
 	defer cancel()
 
-	return filterLostLeases(err, func(l outboxstore.Lease) bool {
+	return filterLostLeases(err, func(l queue.Lease) bool {
 		c := s.claimFor(l)
 		return c == nil || !c.lookUpObsolete(ctx)
 	})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -38,7 +37,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				require.NoError(t, err)
 
 				s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
-				claimed, err := queueapi.ForEngine(s).Claim(ctx, queue.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
+				claimed, err := s.Claim(ctx, queue.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
 
@@ -46,13 +45,12 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				_, state := d.registerDelivery(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
 
 				renew := func() error {
-					_, err := s.Renew(ctx, []outboxstore.Lease{row.Lease}, lease)
-					return err
+					return s.Renew(ctx, []queue.Lease{row.Lease}, lease)
 				}
 				requireLostIf := func(lost bool, err error) {
 					t.Helper()
 					if lost {
-						require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
+						require.ErrorAs(t, err, new(*queue.LostLeasesError))
 					} else {
 						require.NoError(t, err)
 					}
@@ -73,7 +71,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				if test.cancel {
 					_, err = store.Cancel(ctx, "billing", "m1")
 				} else {
-					_, err = s.Source.Release(ctx, []outboxstore.Release{{Lease: row.Lease}})
+					err = s.Source.Release(ctx, []queue.Release{{Lease: row.Lease}})
 				}
 				require.NoError(t, err)
 

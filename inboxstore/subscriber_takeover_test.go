@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -32,7 +31,7 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 		s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
 		take := func() *queue.Row {
 			request := queue.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute}
-			rows, err := queueapi.ForEngine(s).Claim(ctx, request)
+			rows, err := s.Claim(ctx, request)
 			require.NoError(t, err)
 			return rows[0]
 		}
@@ -49,8 +48,8 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 			require.Contains(t, found[0].String(), "another delivery can start only if")
 
 			take() // as another process would
-			_, err = s.Renew(ctx, []outboxstore.Lease{row.Lease}, time.Minute)
-			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
+			err = s.Renew(ctx, []queue.Lease{row.Lease}, time.Minute)
+			require.ErrorAs(t, err, new(*queue.LostLeasesError))
 
 			synctest.Wait()
 			require.ErrorIs(t, context.Cause(msg.Context()), inbox.ErrLeaseLost)

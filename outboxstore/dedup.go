@@ -19,21 +19,11 @@ import (
 
 // sqlDedup appends messages, and detects duplicates and conflicts.
 type sqlDedup struct {
-	db       *sqlrun.Runner
-	sql      dedupStatements
-	table    *sqlTable
-	ordering *sqlOrdering // tracks where claims resume, and wakes the forwarders
+	db    *sqlrun.Runner
+	sql   dedupStatements
+	table *sqlTable
 
 	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.isTableUnmodified]
-}
-
-func newSQLDedup(table *sqlTable, ordering *sqlOrdering) sqlDedup {
-	return sqlDedup{
-		db:       table.db,
-		sql:      chooseDedupStatements(table),
-		table:    table,
-		ordering: ordering,
-	}
 }
 
 // Outcome indicates whether an appended envelope was inserted or was a duplicate.
@@ -131,7 +121,7 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 
 	// Of several envelopes with the same ID or idempotency key, only the first is inserted. resolveRepeats gives the
 	// others their results after the loop.
-	b := newAppendBatch(given, envelopes, d.table.isOutbox())
+	b := newAppendBatch(given, envelopes, d.table.queue.IsOutbox())
 	remaining := b.uniqueSlots
 	for try := 0; len(remaining) > 0; try++ {
 		if try == maxInsertAttempts {
@@ -154,8 +144,8 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 
 	// Claims resume where the last one stopped, which may be past the new rows when they commit. Move those positions
 	// back after the commit, or the rows would wait for the next full claim.
-	rewindKeys := d.ordering.keyRewindFunc(b.results)
-	if err := d.ordering.announceRowsAfterCommit(ctx, b.envelopes, b.insertedDueTimes, rewindKeys); err != nil {
+	rewindKeys := keyRewindFunc(d.table.queue, b.results)
+	if err := announceRowsAfterCommit(ctx, d.table.queue, b.envelopes, b.insertedDueTimes, rewindKeys); err != nil {
 		return nil, err
 	}
 
@@ -166,7 +156,7 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 // result has no Outcome. It stores nothing.
 func (d *sqlDedup) lookUp(ctx context.Context, e Envelope) (Result, error) {
 	given := []Envelope{e}
-	b := newAppendBatch(given, given, d.table.isOutbox())
+	b := newAppendBatch(given, given, d.table.queue.IsOutbox())
 	err := d.findKnownRows(ctx, b.wireDedupKeys(b.uniqueSlots), b.recordKnown)
 	return b.results[0], wrap("look up a message", err)
 }
@@ -178,8 +168,8 @@ func (d *sqlDedup) lookUp(ctx context.Context, e Envelope) (Result, error) {
 // message before it added the header. A second validation would count the header toward the size limit, and could
 // reject a valid message.
 func (d *sqlDedup) validateEnvelopes(ctx context.Context, envelopes []Envelope) error {
-	singleInboxMessage := !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
-	if singleInboxMessage && rowformat.ReservedEntry(*d.table.queueName, envelopes[0].Message) != "" {
+	singleInboxMessage := !d.table.queue.IsOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
+	if singleInboxMessage && rowformat.ReservedEntry(d.table.queue.Name(), envelopes[0].Message) != "" {
 		return nil // it has a delivery header, so the inbox has validated it
 	}
 

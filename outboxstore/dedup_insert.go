@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
@@ -129,7 +130,7 @@ func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error
 		// The outbox needs a suffix to tell a nil payload from an empty one. The inbox
 		// records that difference in its row header.
 		if b.isOutbox {
-			metadata += payloadSuffix(e.Message.Payload)
+			metadata += sqlqueue.PayloadSuffix(e.Message.Payload)
 		}
 
 		rows[n] = encodeRow(e, metadata)
@@ -273,7 +274,7 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 		// In an inbox queue, the collision may be with an inbox row that an unfinished delivery left, and whose lease
 		// has expired. This statement deletes such rows, so that find returns nothing and the next insert succeeds.
 		// Run does nothing if the dialect has no such statement.
-		if err := d.db.Run(ctx, d.sql.deleteExpiredInboxRows, d.table.withQueueName(list)...); err != nil {
+		if err := d.db.Run(ctx, d.sql.deleteExpiredInboxRows, d.table.queue.WithName(list)...); err != nil {
 			return nil, err
 		}
 
@@ -308,23 +309,24 @@ func (b *appendBatch) wireDedupKeys(slots []int) string {
 // findKnownRows calls found with the N and the stored message of each entry of list that matches one. list is a JSON
 // array of [wireDedupKeys].
 func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n int, row knownRow)) error {
-	return d.db.Each(ctx, "find", d.table.withQueueName(list), func(scan sqlrun.Scan) error {
+	return d.db.Each(ctx, "find", d.table.queue.WithName(list), func(scan sqlrun.Scan) error {
 		var n int
-		var columns messageColumns
+		var columns sqlqueue.MessageColumns
 		var row knownRow
 		var edited bool
 
-		dest := append([]any{&n}, columns.dest()...)
+		dest := append([]any{&n}, columns.Dest()...)
 		dest = append(dest, &row.canceled, &row.erased)
-		if !d.table.isOutbox() {
+		if !d.table.queue.IsOutbox() {
 			dest = append(dest, &row.digest, &edited)
 		}
 		if err := scan(dest...); err != nil {
 			return err
 		}
 
-		row.seq = columns.seq
-		row.envelope, _ = columns.envelope() // a decoding error is reported when the row is published
+		row.seq = columns.Seq
+		envelope, _ := d.table.queue.Decode(&columns) // a decoding error is reported when the row is published
+		row.envelope = Envelope(envelope)
 
 		// The outbox stores no digest, and neither did earlier releases of the inbox.
 		hasFirstContent := row.seq != 0 && !row.erased && !edited

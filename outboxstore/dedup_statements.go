@@ -1,6 +1,9 @@
 package outboxstore
 
-import "github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+import (
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+)
 
 // This file chooses the insert statement for a dialect, and builds its arguments. There are four variants. Payloads
 // travel as one binary argument or as hexadecimal text, and each form has a cheaper statement for a single row. The
@@ -20,27 +23,27 @@ type dedupStatements struct {
 	canBuffer              bool // the messages of a shared transaction can be inserted together; see [sharedTxBuffer]
 }
 
-// chooseDedupStatements selects the statements that the dialect of t has.
-func chooseDedupStatements(t *sqlTable) dedupStatements {
+// chooseDedupStatements selects the statements that the dialect of db has.
+func chooseDedupStatements(db *sqlrun.Runner, box storage.Box) dedupStatements {
 	// "reserve" draws sequence numbers ahead of an insert. Of the built-in dialects, only those with concurrent
 	// writers have it. A buffer also needs "last_number", which returns the number drawn last, and "unmodified", which
 	// checks that the table is as the migrations created it.
 	s := dedupStatements{
 		encodeMany:             encodeBinaryInsert,
-		hasConcurrentWriters:   t.db.Has("reserve"),
-		insertInboxRows:        t.db.FirstAvailable("ledger"),
-		deleteExpiredInboxRows: t.db.FirstAvailable("before_find"),
-		canBuffer:              t.isOutbox() && t.db.Has("last_number", "reserve", "unmodified"),
+		hasConcurrentWriters:   db.Has("reserve"),
+		insertInboxRows:        db.FirstAvailable("ledger"),
+		deleteExpiredInboxRows: db.FirstAvailable("before_find"),
+		canBuffer:              box == storage.Outbox && db.Has("last_number", "reserve", "unmodified"),
 	}
 
-	if t.db.Has("append") {
+	if db.Has("append") {
 		s.encodeMany = encodeHexInsert
 	}
 
 	switch {
-	case t.db.Has("append_one"):
+	case db.Has("append_one"):
 		s.encodeSingle = encodeSingleHexInsert
-	case t.db.Has("append_one_binary"):
+	case db.Has("append_one_binary"):
 		s.encodeSingle = encodeSingleBinaryInsert
 	default:
 		s.encodeSingle = s.encodeMany
@@ -51,7 +54,7 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 
 // An insertEncoder returns the name and arguments of a statement that inserts rows. timeout limits the wait for
 // another transaction that has inserted the same message. For an inbox queue, args end with the queue's name, which
-// t.withQueueName appends, and then with the digest of a single row.
+// t.queue.WithName appends, and then with the digest of a single row.
 //
 // The caller must pass payloads as an additional last argument. payloads is nil if args already contain them in
 // hexadecimal.
@@ -62,7 +65,7 @@ type insertEncoder func(t *sqlTable, timeout string, rows []wireRow) (statement 
 func encodeBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	// joinPayloads sets the offsets that the JSON contains, so it must run first.
 	payloads := joinPayloads(rows)
-	return "append_binary", t.withQueueName(timeout, sqlrun.JSON(rows)), payloads, nil
+	return "append_binary", t.queue.WithName(timeout, sqlrun.JSON(rows)), payloads, nil
 }
 
 // encodeSingleBinaryInsert encodes a single row as one argument per column, which saves the database from parsing JSON.
@@ -73,20 +76,20 @@ func encodeSingleBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (stri
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering,
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one_binary", withDigest(t, t.withQueueName(args...), r), joinPayloads(rows), nil
+	return "append_one_binary", withDigest(t, t.queue.WithName(args...), r), joinPayloads(rows), nil
 }
 
 // encodeHexInsert is like encodeBinaryInsert, but puts each payload into the JSON list, in hexadecimal.
 func encodeHexInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	list, err := encodeHexList(rows)
-	return "append", t.withQueueName(timeout, list), nil, err
+	return "append", t.queue.WithName(timeout, list), nil, err
 }
 
 // encodeSingleHexInsert is like encodeSingleBinaryInsert, but passes the payload in hexadecimal, as the seventh
 // argument.
 func encodeSingleHexInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
-	args := t.withQueueName(
+	args := t.queue.WithName(
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload),
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
@@ -95,7 +98,7 @@ func encodeSingleHexInsert(t *sqlTable, timeout string, rows []wireRow) (string,
 
 // withDigest appends the digest of r to the arguments for a single row, if t is an inbox queue.
 func withDigest(t *sqlTable, args []any, r *wireRow) []any {
-	if t.isOutbox() {
+	if t.queue.IsOutbox() {
 		return args
 	}
 	return append(args, r.Digest)

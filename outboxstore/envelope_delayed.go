@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 )
 
 // This file schedules messages that were delayed with Watermill's delay package, whose delay is in a
@@ -176,7 +177,7 @@ func rescheduleEncodedMetadata(metadata string, due time.Time) string {
 		return ""
 	}
 
-	// Preserve the trailing whitespace that tells a nil payload from an empty one; see [payloadSuffix].
-	_, suffix := cutPayloadSuffix(metadata)
+	// Preserve the trailing whitespace that tells a nil payload from an empty one; see [sqlqueue.PayloadSuffix].
+	_, suffix := sqlqueue.CutPayloadSuffix(metadata)
 	return strings.TrimSpace(out.String()) + suffix
 }

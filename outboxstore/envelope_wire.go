@@ -3,12 +3,7 @@ package outboxstore
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"time"
-
-	"github.com/ThreeDotsLabs/watermill/message"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file converts between envelopes and the arguments and result columns of SQL statements.
@@ -91,56 +86,6 @@ func encodeMetadata(metadata map[string]string) (string, error) {
 	}
 
 	return string(bytes.TrimSpace(out.Bytes())), nil
-}
-
-// messageColumns holds the columns that the find, claim and list statements have in common.
-type messageColumns struct {
-	seq                                              int64
-	topic, id, tenant                                string
-	idempotencyKey, orderingKey, contentType, source *string
-	payload                                          []byte
-	metadata                                         string
-	occurred, due                                    storage.Time
-}
-
-// dest returns the scan destinations, in the order of the columns.
-func (r *messageColumns) dest() []any {
-	return []any{
-		&r.seq, &r.topic, &r.id, &r.tenant, &r.idempotencyKey, &r.orderingKey,
-		&r.payload, &r.metadata, &r.contentType, &r.source, &r.occurred, &r.due,
-	}
-}
-
-// envelope converts the row to an envelope. If the metadata cannot be decoded, which means that
-// another program wrote it, envelope returns an error and the envelope with empty metadata.
-func (r *messageColumns) envelope() (Envelope, error) {
-	m := message.NewMessage(r.id, r.exactPayload())
-	e := Envelope{
-		Topic:          r.topic,
-		Message:        m,
-		Tenant:         r.tenant,
-		IdempotencyKey: emptyIfNil(r.idempotencyKey),
-		OrderingKey:    emptyIfNil(r.orderingKey),
-		ContentType:    emptyIfNil(r.contentType),
-		Source:         emptyIfNil(r.source),
-		OccurredAt:     r.occurred.UTC(),
-		DueAt:          r.due.UTC(),
-	}
-
-	if r.metadata == "{}" {
-		return e, nil // the common case
-	}
-
-	if err := json.Unmarshal([]byte(r.metadata), &m.Metadata); err != nil {
-		m.Metadata = message.Metadata{}
-		return e, fmt.Errorf("outboxstore: metadata of row %d cannot be decoded: %w", r.seq, err)
-	}
-
-	if m.Metadata == nil { // the JSON was null
-		m.Metadata = message.Metadata{}
-	}
-
-	return e, nil
 }
 
 // nilIfEmpty converts an optional text to a statement's argument, in which an unset value is NULL.

@@ -3,7 +3,8 @@ package outboxstore
 import (
 	"errors"
 	"fmt"
-	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 )
 
 // Errors returned when appending messages.
@@ -50,23 +51,21 @@ type LeaseLostError struct {
 // Error names the operation and the number of skipped rows. It lists only the first few sequence numbers, because an
 // operation can cover a whole claim.
 func (e *LeaseLostError) Error() string {
-	const shown = 5
-	var seqs []string
-	for _, l := range e.Lost[:min(shown, len(e.Lost))] {
-		seqs = append(seqs, fmt.Sprint(l.Seq))
-	}
-
-	more := ""
-	if len(e.Lost) > shown {
-		more = ", …"
-	}
-
-	return fmt.Sprintf("%v: %s skipped %d of %d rows (seq %s%s)",
-		ErrLeaseLost, e.Op, len(e.Lost), e.Asked, strings.Join(seqs, ", "), more)
+	lost := queue.LostLeasesError{Op: e.Op, Asked: e.Asked, Leases: convertLeases[queue.Lease](e.Lost)}
+	return "outboxstore: " + lost.Error()
 }
 
 // Unwrap returns [ErrLeaseLost].
 func (e *LeaseLostError) Unwrap() error { return ErrLeaseLost }
+
+// publicLeaseError converts a [*queue.LostLeasesError] to a [*LeaseLostError]. It returns any other error unchanged.
+func publicLeaseError(err error) error {
+	var lost *queue.LostLeasesError
+	if !errors.As(err, &lost) {
+		return err
+	}
+	return &LeaseLostError{Op: lost.Op, Asked: lost.Asked, Lost: convertLeases[Lease](lost.Leases)}
+}
 
 // wrap adds the operation to err, unless err is nil.
 func wrap(op string, err error) error {

@@ -3,8 +3,6 @@ package outboxstore
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -31,33 +29,13 @@ const (
 // outgoingMessage builds the message to pass to the publisher. It returns a new copy on each call, because publishers
 // may modify the message. The message's context is ctx plus the envelope, for [FromMessage].
 func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
-	m := messageWithEnvelopeMetadata(e)
+	m := queue.Envelope(e).NewMessage()
 	m.SetContext(ctx)
 
 	const keyInherited = false // the idempotency key does not come from an inbox row
 	options := e.deliveryOptions(keyInherited)
 	options.Forwarded = true
 	delivery.SetRowOptions(m, options)
-
-	return m
-}
-
-// messageWithEnvelopeMetadata returns a copy of the envelope's message, with the envelope's content type, source and
-// event time added to its metadata. It sets no context.
-func messageWithEnvelopeMetadata(e Envelope) *message.Message {
-	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
-	m.Metadata = maps.Clone(e.Message.Metadata)
-
-	addUnlessSet := func(key, text string) {
-		if _, setByProducer := m.Metadata[key]; text != "" && !setByProducer {
-			m.Metadata[key] = text
-		}
-	}
-	addUnlessSet(MetadataContentType, e.ContentType)
-	addUnlessSet(MetadataSource, e.Source)
-	if !e.OccurredAt.IsZero() {
-		addUnlessSet(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
-	}
 
 	return m
 }

@@ -39,7 +39,7 @@ type forwarderSession struct {
 func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 	cfg := &f.cfg
 	s := &forwarderSession{
-		engineSource:    engineSource{store: sourceQueue{f.outbox}, keepCompleted: !cfg.DeleteForwarded},
+		engineSource:    engineSource{store: f.outbox, keepCompleted: !cfg.DeleteForwarded},
 		f:               f,
 		runCtx:          ctx,
 		outageDetector:  outage.NewDetector(cfg.outageConfig()),

@@ -10,7 +10,7 @@ import (
 
 // This file contains the Memory methods for package inboxstore, whose in-memory store keeps each consumer's accepted
 // messages in a Memory. It calls completeIn to finish a message in the handler's transaction, take to remove a
-// canceled message from its queue, and replace to reschedule one. store_scope.go has the counterparts for the SQL store.
+// canceled message from its queue, and replace to reschedule one.
 
 // completeIn deletes a leased row when the transaction of ctx commits. It returns false if the
 // caller has lost the lease. Until the transaction ends, the row is locked: claims skip it, and

@@ -10,11 +10,9 @@ import (
 
 // sqlOperator runs the operator's commands, which inspect messages or change them without a lease.
 type sqlOperator struct {
-	db       *sqlrun.Runner
-	table    *sqlTable
-	ordering *sqlOrdering // rewinds claims and wakes forwarders after a command makes rows claimable
+	db    *sqlrun.Runner
+	table *sqlTable
 
-	// The remaining fields are zero in an inbox queue.
 	cancelSQL     *sqlrun.Runner          // cancels, reschedules and republishes messages
 	eraseSQL      *sqlrun.Runner          // erases messages
 	publishErrors *activity.PublishErrors // reads the errors that did not count as rejections
@@ -25,14 +23,8 @@ type sqlOperator struct {
 	mustLockForErase bool   // Erase must lock its rows first; false on SQLite, which has only one writer
 }
 
-func newSQLOperator(table *sqlTable, ordering *sqlOrdering) sqlOperator {
-	o := sqlOperator{db: table.db, table: table, ordering: ordering}
-
-	// An inbox queue needs none of the rest, because the inbox store has its own operator commands. That store may create
-	// a queue for every message, so building the rest would also be costly.
-	if !table.isOutbox() {
-		return o
-	}
+func newSQLOperator(table *sqlTable) sqlOperator {
+	o := sqlOperator{db: table.db, table: table}
 
 	work := table.db.Work()
 	o.publishErrors = activity.NewPublishErrors(work)

@@ -39,7 +39,7 @@ import (
 // Cancel sees the messages that were added earlier in the same transaction. A rollback undoes the
 // cancellation.
 func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
-	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, messageID: messageID, cancel: true})
+	return amend(ctx, s, s.Validate(), amendment{topic: topic, messageID: messageID, cancel: true})
 }
 
 // Reschedule sets the due time of a pending or scheduled message. A time in the past means now. The
@@ -50,7 +50,7 @@ func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.Chan
 // It uses the transaction of ctx in the same way. The due time must not be zero, and must be in the
 // years 1 to 9999.
 func (s *Store) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, messageID: messageID, due: due})
+	return amend(ctx, s, s.Validate(), amendment{topic: topic, messageID: messageID, due: due})
 }
 
 // amendment is a request to cancel or reschedule a message.
@@ -252,7 +252,7 @@ func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int6
 func (o *sqlOperator) announceAmendment(ctx context.Context, a amendment, key *string) error {
 	if !a.cancel {
 		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}
-		return o.ordering.announceRowsAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
+		return announceRowsAfterCommit(ctx, o.table.queue, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 
 	if key == nil {
@@ -261,5 +261,6 @@ func (o *sqlOperator) announceAmendment(ctx context.Context, a amendment, key *s
 
 	// The canceled row no longer blocks its ordering key. EnqueueKeys makes the next claim with a topic filter look up
 	// that key directly, because such a claim is slow to find it by searching.
-	return o.ordering.rewindAndWakeAfterCommit(ctx, func() { o.ordering.cursors.EnqueueKeys([]string{*key}) })
+	q := o.table.queue
+	return q.RewindAndWakeAfterCommit(ctx, func() { q.Cursors().EnqueueKeys([]string{*key}) })
 }

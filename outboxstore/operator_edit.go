@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -52,7 +53,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, change Edit) (Changed
 	}
 
 	if changed.Changed > 0 {
-		o.ordering.resetCursorsAndNotify(ctx)
+		o.table.queue.WakeEverywhere(ctx)
 	}
 
 	return changed, nil
@@ -106,7 +107,7 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit
 }
 
 // suffixedMetadata returns the metadata that the locked dead row seq must have after change, or "" if the
-// row needs no suffix. The suffix tells a nil payload from an empty one; see [payloadSuffix].
+// row needs no suffix. The suffix tells a nil payload from an empty one; see [sqlqueue.PayloadSuffix].
 func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, change Edit) (string, error) {
 	// A payload with bytes needs no suffix.
 	if len(change.Payload) > 0 {
@@ -114,24 +115,24 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, change Ed
 	}
 
 	// The statement "list" reads a page of rows. This filter makes the page start at seq, and hold one row.
-	var r messageColumns
+	var r sqlqueue.MessageColumns
 	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
 	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
 		var skip any // for the columns that describe the row's state
-		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
+		return scan(append(r.Dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})
 	if err != nil {
 		return "", err
 	}
 
 	// The list statement returns the next dead row if this one is missing.
-	if r.seq != seq {
+	if r.Seq != seq {
 		return "", nil
 	}
 
-	object, suffix := cutPayloadSuffix(r.metadata)
+	object, suffix := sqlqueue.CutPayloadSuffix(r.Metadata)
 	if change.Payload != nil { // the edit empties the payload
-		suffix = emptyPayloadSuffix
+		suffix = sqlqueue.PayloadSuffix(change.Payload)
 	}
 	if suffix == "" {
 		return "", nil

@@ -62,7 +62,7 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 // erase is like Erase, but also spares the retained sources, and lists all unfinished messages. [New] exposes it to
 // package erasure.
 func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, error) {
-	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, err
 	}
 	return s.operator.erase(ctx, e, sources)
@@ -70,7 +70,7 @@ func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sour
 
 // checkErase fails if the role cannot perform all of e. It changes nothing. [New] exposes it to package erasure.
 func (s *Store) checkErase(ctx context.Context, e inbox.Erasure) error {
-	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return err
 	}
 
@@ -88,7 +88,7 @@ func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure, sources erasur
 
 	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if x.result.Canceled > 0 && !e.DryRun {
-		o.ordering.resetCursorsAndNotify(ctx)
+		o.table.queue.WakeEverywhere(ctx)
 	}
 
 	slices.SortFunc(x.result.Unfinished, func(a, b inbox.UnfinishedMessage) int { return cmp.Compare(a.Seq, b.Seq) })

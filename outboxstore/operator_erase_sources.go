@@ -20,7 +20,7 @@ import (
 
 // readSources adds the messages that e selects to sources, a map by message ID. [New] exposes it to package erasure.
 func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasure.Sources) error {
-	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return err
 	}
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
@@ -186,28 +187,31 @@ const (
 // page runs the statement "list" in a separate transaction, and returns up to f.Limit rows in sequence order. It
 // ignores f.Group. f.Limit must be set; see [Filter.setDefaultsAndValidate].
 func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (found []Row, err error) {
-	return sqlrun.AllInNewTx(ctx, o.db, "list", f.listArgs(readPayloads), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
+	return sqlrun.AllInNewTx(ctx, o.db, "list", f.listArgs(readPayloads), o.scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 
-// scanRow reads a row of the list statement: the [messageColumns], followed by eight columns about the row's state.
-func scanRow(scan sqlrun.Scan) (Row, error) {
-	var columns messageColumns
+// scanRow reads a row of the list statement: the [sqlqueue.MessageColumns], followed by eight columns about the row's state.
+func (o *sqlOperator) scanRow(scan sqlrun.Scan) (Row, error) {
+	var columns sqlqueue.MessageColumns
 	var row Row
 	var state string
 	var owner, lastError *string
 	var until, finished storage.Time
 
-	err := scan(append(columns.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished, &row.Erased)...)
+	err := scan(append(columns.Dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished, &row.Erased)...)
 	if err != nil {
 		return row, err
 	}
 
-	row.Seq = columns.seq
+	row.Seq = columns.Seq
 	row.Owner = emptyIfNil(owner)
 	row.LastError = emptyIfNil(lastError)
 	row.LeaseUntil = until.UTC()
 	row.FinishedAt = finished.UTC()
-	row.Envelope, row.Fault = columns.envelope()
+
+	envelope, fault := o.table.queue.Decode(&columns)
+	row.Envelope = Envelope(envelope)
+	row.Fault = fault
 
 	row.State = State(state)
 	if row.State == stateCanceled {

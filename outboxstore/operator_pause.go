@@ -25,7 +25,7 @@ type Pause = inbox.Pause
 // A publish call that has started finishes. A working forwarder reads the pauses about every 2
 // seconds, and publishes nothing while the database does not answer.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := validatePauseName(s.validateOutbox(), p.Name); err != nil {
+	if err := validatePauseName(s.Validate(), p.Name); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.pauses.Pause(ctx, p)
@@ -35,7 +35,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 // Resume ends the pause with exactly this name, and reports whether there was one. The topic stays
 // paused if the prefix of another pause matches it. See [Store.Pause].
 func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err error) {
-	if err := validatePauseName(s.validateOutbox(), topic); err != nil {
+	if err := validatePauseName(s.Validate(), topic); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.pauses.Resume(ctx, topic)
@@ -44,7 +44,7 @@ func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err err
 
 // Pauses returns the paused topics, sorted by name. It omits pauses that have ended. See [Store.Pause].
 func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	if err := s.validateOutbox(); err != nil {
+	if err := s.Validate(); err != nil {
 		return nil, err
 	}
 	list, err := s.operator.pauses.Pauses(ctx)

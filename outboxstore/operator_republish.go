@@ -16,7 +16,7 @@ import (
 // Rows that are not published are skipped and not counted as changed. So are canceled and erased
 // rows, and the originals of edited messages.
 func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
-	if err := s.validateOutbox(); err != nil {
+	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
 	return s.operator.republish(ctx, seqs)
@@ -44,7 +44,7 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 
 		total.Changed += changed
 		if changed > 0 {
-			o.ordering.resetCursorsAndNotify(ctx)
+			o.table.queue.WakeEverywhere(ctx)
 		}
 	}
 

@@ -20,20 +20,23 @@ func (p sqlProtocol) Renew(ctx context.Context, leases []storage.Lease, lease ti
 		return 0, err
 	}
 
-	return p.store.queue.renew(ctx, leases, lease)
+	n, err := p.store.table.queue.Renew(ctx, leases, lease)
+	return n, publicLeaseError(err)
 }
 
 func (p sqlProtocol) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
 	if err := p.store.Validate(); err != nil {
 		return 0, err
 	}
-	return p.store.retries.reject(ctx, rejections)
+
+	n, err := p.store.table.queue.Reject(ctx, rejections)
+	return n, publicLeaseError(err)
 }
 
-func (p sqlProtocol) ExamineKeys(keys []string) { p.store.ordering.cursors.EnqueueKeys(keys) }
-func (p sqlProtocol) Wake() <-chan struct{}     { return p.store.ordering.wake }
-func (p sqlProtocol) WakeUp()                   { p.store.ordering.resetCursorsAndWake() }
-func (p sqlProtocol) WakeAtCursors()            { p.store.ordering.wake.signal() }
+func (p sqlProtocol) ExamineKeys(keys []string) { p.store.table.queue.Cursors().EnqueueKeys(keys) }
+func (p sqlProtocol) Wake() <-chan struct{}     { return p.store.table.queue.Wake() }
+func (p sqlProtocol) WakeUp()                   { p.store.table.queue.WakeUp() }
+func (p sqlProtocol) WakeAtCursors()            { p.store.table.queue.WakeAtCursors() }
 
 func (p sqlProtocol) Collect(ctx context.Context) (context.Context, func(context.Context) error) {
 	return collect(ctx, p.store)

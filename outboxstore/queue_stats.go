@@ -2,7 +2,6 @@ package outboxstore
 
 import (
 	"context"
-	"database/sql"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
@@ -32,22 +31,9 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	if err := s.Validate(); err != nil {
 		return Stats{}, wrap("stats", err)
 	}
-	return s.queue.stats(ctx)
-}
 
-// stats counts the pending, leased and dead rows of the outbox or of one inbox queue, and stops counting at
-// [StatsLimit]. The statement's last column is how long the oldest unclaimed row has been due, in microseconds. It can
-// be NULL if no row is due, which gives an age of 0.
-func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
-	var stats Stats
-	var age sql.NullInt64
-	_, err := q.db.RowInReadTx(ctx, "stats", q.table.withQueueName(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age)
-	if err != nil {
-		return Stats{}, wrap("stats", err)
-	}
-
-	stats.OldestAge = time.Duration(age.Int64) * time.Microsecond
-	return stats, nil
+	stats, err := s.table.queue.Stats(ctx, StatsLimit)
+	return Stats(stats), wrap("stats", err)
 }
 
 // Observe exports [Store.Stats] as the gauges watermill_inbox.outbox.depth (by state) and

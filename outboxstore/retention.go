@@ -27,11 +27,6 @@ type sqlRetention struct {
 }
 
 func newSQLRetention(table *sqlTable, history *activity.History) sqlRetention {
-	// The inbox store purges the rows of its queues.
-	if !table.isOutbox() {
-		return sqlRetention{}
-	}
-
 	return sqlRetention{
 		db:           table.db,
 		purgeSQL:     sqlrun.New(table.db.Work(), purge.File),

@@ -2,11 +2,9 @@ package outboxstore
 
 import (
 	"context"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -38,27 +36,3 @@ type sealed interface {
 
 func (s *Store) sqlStore() *Store  { return s }
 func (m *Memory) sqlStore() *Store { return nil }
-
-// leaseQueue is what an [engineSource] adapts: an outbox, or one of the inbox's queues.
-type leaseQueue interface {
-	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)
-	Complete(ctx context.Context, leases []Lease, keep bool) (int, error)
-	Release(ctx context.Context, releases []Release) (int, error)
-	Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error)
-	Reject(ctx context.Context, rejections []storage.Rejection) (int, error)
-	Wake() <-chan struct{}
-}
-
-// sourceQueue is the leaseQueue of a Source. It calls the exported methods on the application's value, so that a wrapper
-// sees those calls.
-type sourceQueue struct{ Source }
-
-func (q sourceQueue) Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error) {
-	return storeapi.OutboxOf(q.Source).Renew(ctx, convertLeases[storage.Lease](leases), lease)
-}
-
-func (q sourceQueue) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
-	return storeapi.OutboxOf(q.Source).Reject(ctx, rejections)
-}
-
-func (q sourceQueue) Wake() <-chan struct{} { return storeapi.OutboxOf(q.Source).Wake() }

@@ -6,18 +6,25 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// engineSource lets an engine drive an outbox or an inbox queue. It implements [queue.Source], and only converts between
-// this package's public types and those of package queue.
+// engineSource lets an engine drive an outbox. It implements [queue.Source], and only converts between this package's
+// public types and those of package queue. It calls the exported methods on the application's value, so that a wrapper
+// sees those calls.
 type engineSource struct {
-	store         leaseQueue
+	store         Source
 	keepCompleted bool // see [Store.Complete]
 }
 
 func (s engineSource) Claim(ctx context.Context, r queue.ClaimRequest) ([]*queue.Row, error) {
+	// Without a wrapper, the rows need not be converted to the public type and back.
+	if store, unwrapped := s.store.(*Store); unwrapped {
+		return store.claimRows(ctx, r)
+	}
+
 	request := ClaimRequest{Owner: r.Owner, Limit: r.Limit, Lease: r.Lease, PerKey: r.PerKey, MaxBytes: r.MaxBytes}
 	backend.Set(&request, r.Options)
 
@@ -38,7 +45,6 @@ func (s engineSource) Claim(ctx context.Context, r queue.ClaimRequest) ([]*queue
 			Attempt:      c.Attempt,
 			Rejections:   c.Rejections,
 			Unclassified: c.unclassifiedRejections,
-			Inbox:        backend.Of(c),
 		}
 	}
 
@@ -51,7 +57,7 @@ func (s engineSource) Complete(ctx context.Context, leases []queue.Lease) error 
 }
 
 func (s engineSource) Reject(ctx context.Context, rejections []storage.Rejection) error {
-	_, err := s.store.Reject(ctx, rejections)
+	_, err := storeapi.OutboxOf(s.store).Reject(ctx, rejections)
 	return engineError(err)
 }
 
@@ -67,11 +73,11 @@ func (s engineSource) Release(ctx context.Context, releases []queue.Release) err
 }
 
 func (s engineSource) Renew(ctx context.Context, leases []queue.Lease, d time.Duration) error {
-	_, err := s.store.Renew(ctx, convertLeases[Lease](leases), d)
+	_, err := storeapi.OutboxOf(s.store).Renew(ctx, leases, d)
 	return engineError(err)
 }
 
-func (s engineSource) Wake() <-chan struct{} { return s.store.Wake() }
+func (s engineSource) Wake() <-chan struct{} { return storeapi.OutboxOf(s.store).Wake() }
 
 // engineError wraps a [*LeaseLostError] in the type that the engine knows. It returns any other error unchanged.
 func engineError(err error) error {
@@ -79,7 +85,7 @@ func engineError(err error) error {
 	if !errors.As(err, &lost) {
 		return err
 	}
-	return &queue.LostLeasesError{Leases: convertLeases[queue.Lease](lost.Lost), Err: err}
+	return &queue.LostLeasesError{Op: lost.Op, Asked: lost.Asked, Leases: convertLeases[queue.Lease](lost.Lost), Cause: err}
 }
 
 // convertLeases converts between the public and the internal type of leases.

@@ -1,27 +1,29 @@
 package outboxstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// sqlTable describes the rows on which the components of a [Store] work: the outbox, or one queue of
+// sqlTable describes the rows on which the components of a [Store] work. An [inboxAppender] uses it for one queue of
 // the inbox.
 type sqlTable struct {
 	db           *sqlrun.Runner
 	limits       limits
-	queueName    *string // of an inbox queue; nil for the outbox
-	usesSequence bool    // on PostgreSQL; see [sqlTable.staleSequenceError]
+	queue        *sqlqueue.Queue // leases the rows, and must be told about new ones
+	usesSequence bool            // on PostgreSQL; see [sqlTable.staleSequenceError]
 }
 
-// newSQLTable describes the outbox if queueName is nil, and otherwise the inbox queue with that name. Only a dialect
-// with a sequence has the statement "behind", which reports whether the sequence is behind the table's rows.
-func newSQLTable(db *sqlrun.Runner, limits limits, queueName *string) sqlTable {
-	return sqlTable{db: db, limits: limits, queueName: queueName, usesSequence: db.Has("behind")}
+// newSQLTable returns a table whose queue the caller must set. Only a dialect with a sequence has the statement "behind",
+// which reports whether the sequence is behind the table's rows.
+func newSQLTable(db *sqlrun.Runner, limits limits) sqlTable {
+	return sqlTable{db: db, limits: limits, usesSequence: db.Has("behind")}
 }
 
 // validate returns the table's configuration errors. An invalid unit of work is reported alone, because it has no
@@ -30,34 +32,23 @@ func (t *sqlTable) validate() error {
 	if err := t.db.Work().Validate(); err != nil {
 		return err
 	}
-
-	// Err reports that the dialect lacks the SQL files. That is the case for the dialect of an in-memory unit of work,
-	// so name the constructor that the caller needs instead.
-	err := t.db.Err()
-	if err != nil && t.isOutbox() && t.db.Work().Dialect().Name == "memory" {
-		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
-	}
-
-	return errors.Join(t.limits.validateSettings(), err)
+	return errors.Join(t.limits.validateSettings(), t.db.Err())
 }
 
-// isOutbox reports whether t describes the outbox, rather than a queue of the inbox.
-func (t *sqlTable) isOutbox() bool { return t.queueName == nil }
+// checkEnvelopes validates envelopes as an append does, and returns the errors joined.
+func (t *sqlTable) checkEnvelopes(envelopes []Envelope) error {
+	// Append validates the envelopes after it has copied their delays into the metadata, so do the same. There is no
+	// caller's context here, so only the messages' own delays apply.
+	ctx := context.Background()
+	return t.validateEnvelopes(ctx, withDelays(ctx, envelopes))
+}
 
 // defaultName returns the default name of the table, for error messages. The dialect's Names can rewrite it.
 func (t *sqlTable) defaultName() string {
-	if t.queueName != nil {
+	if !t.queue.IsOutbox() {
 		return "inbox_stored"
 	}
 	return "outbox_messages"
-}
-
-// withQueueName returns a statement's arguments, with the queue name appended if t is an inbox queue.
-func (t *sqlTable) withQueueName(args ...any) []any {
-	if t.queueName == nil {
-		return args
-	}
-	return append(args, *t.queueName)
 }
 
 // explainSeqConflict adds a remedy to err if it is a primary key violation from an append or a requeue, and returns any

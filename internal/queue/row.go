@@ -3,8 +3,6 @@ package queue
 import (
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
-
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
@@ -32,18 +30,6 @@ type Row struct {
 	lane            []*Row    // this row and those that wait behind it; nil until its delivery begins
 	doNotDeliver    bool      // completed, failed, released, lost, or blocked by a failed row
 	withdrawn       bool      // by [Engine.Withdraw]; it must not be released again
-}
-
-// Envelope is a stored message. It has the fields of outboxstore.Envelope, which documents them, so each type can be
-// converted to the other.
-type Envelope struct {
-	Topic                  string
-	Message                *message.Message
-	Tenant, IdempotencyKey string
-	OrderingKey            string
-	ContentType, Source    string
-	OccurredAt             time.Time
-	DueAt                  time.Time
 }
 
 // DeliveringSince returns when the row's delivery began. Only that delivery may call it.

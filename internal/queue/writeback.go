@@ -274,7 +274,7 @@ func (e *Engine) untrackWritten(op string, leases []Lease, lost *LostLeasesError
 				e.cfg.Telemetry.Count(e.cfg.Telemetry.Metrics.LeaseLost, row)
 			}
 		}
-		e.cfg.Telemetry.logError(logLeasesLost, lost.Err, watermill.LogFields{"operation": op, "rows": len(lost.Leases)})
+		e.cfg.Telemetry.logError(logLeasesLost, lost, watermill.LogFields{"operation": op, "rows": len(lost.Leases)})
 	}
 
 	unblocked := false

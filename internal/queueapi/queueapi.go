@@ -1,18 +1,18 @@
 // Package queueapi gives the library the operations of package outboxstore that applications do not get.
 //
-// The inbox keeps each consumer's stored messages in queues that share the outbox's code for appending, claiming and
-// recording results. Their messages are delivered to a handler instead of a broker.
+// The inbox needs two things from that package. Its accepted messages are outboxstore.Envelopes, which an [Appender]
+// validates and inserts by the outbox's rules. Its in-memory store keeps each consumer's messages in a [Memory].
+// In a database, it claims and finishes them through package sqlqueue.
 package queueapi
 
 import (
 	"context"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
-
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -21,26 +21,7 @@ import (
 // api has no state, so the handle of a zero Store provides it.
 var api = backend.Of(new(outboxstore.Store))
 
-// Source is a queue from which rows are leased. [outboxstore.Store] and [storeapi.OutboxProtocol] document the methods.
-type Source interface {
-	Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error)
-	Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error)
-	Release(ctx context.Context, releases []outboxstore.Release) (int, error)
-	Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error)
-	Reject(ctx context.Context, rejections []storage.Rejection) (int, error)
-	Wake() <-chan struct{}
-}
-
-// ForEngine returns source in the form that a [queue.Engine] drives.
-func ForEngine(source Source) queue.Source { return api.EngineSource(source) }
-
-// NewMessage returns a copy of a row's message, with the envelope's content type, source and event time added to its
-// metadata. It sets no context.
-func NewMessage(row *queue.Row) *message.Message {
-	return api.NewMessage(outboxstore.Envelope(row.Envelope))
-}
-
-// Protocol has the operations that every outbox and queue has, beside its exported methods.
+// Protocol has the operations that every outbox has, beside its exported methods.
 type Protocol struct{ store outboxstore.Source }
 
 // Of returns the protocol of store, which must have passed its Validate method.
@@ -48,7 +29,11 @@ func Of(store outboxstore.Source) Protocol { return Protocol{store: store} }
 
 // Renew is [storeapi.OutboxProtocol.Renew].
 func (p Protocol) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
-	return api.LeaseQueue(p.store).Renew(ctx, leases, lease)
+	list := make([]storage.Lease, len(leases))
+	for i, l := range leases {
+		list[i] = l
+	}
+	return storeapi.OutboxOf(p.store).Renew(ctx, list, lease)
 }
 
 // Reject is [storeapi.OutboxProtocol.Reject].
@@ -78,33 +63,28 @@ func SQLStore(outbox outboxstore.Source) *outboxstore.Store {
 	return api.SQLStore(outbox)
 }
 
-// SQL is a queue in the inbox's table of stored messages. It appends, claims, releases, renews and rejects rows as an
-// outbox does. It supports neither Complete nor the operator's methods.
-type SQL struct {
-	*outboxstore.Store
-	Protocol
+// An Appender inserts accepted messages into the inbox's table of stored messages. Within a queue, a message is
+// identified by its ID, regardless of topic, and also by its tenant and idempotency key.
+type Appender interface {
+	// Validate returns the errors of the table and the options, joined. The other methods require that there are none.
+	Validate() error
+
+	// CheckEnvelopes validates envelopes as Insert does, without writing them, and returns the errors joined.
+	CheckEnvelopes(envelopes []outboxstore.Envelope) error
+
+	// Insert is like [outboxstore.Store.Append], but reports conflicts only in its results, and lets a handler send its
+	// own ID. The commit wakes q.
+	Insert(ctx context.Context, q *sqlqueue.Queue, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
+
+	// LookUp returns the result that Insert would give e, if q knows its ID or idempotency key. Otherwise the result has
+	// no Outcome. It stores nothing.
+	LookUp(ctx context.Context, q *sqlqueue.Queue, e outboxstore.Envelope) (outboxstore.Result, error)
 }
 
-// NewSQL returns the table, from which [SQL.Scope] derives the queues. Validate reports invalid arguments.
-func NewSQL(work *uow.UnitOfWork, opts ...outboxstore.Option) *SQL {
-	return newSQL(api.NewQueue(work, opts))
+// NewAppender returns the appender for the queues of table.
+func NewAppender(table *sqlqueue.InboxTable, opts ...outboxstore.Option) Appender {
+	return api.NewInboxAppender(table, opts)
 }
-
-// Scope returns the named queue in the same table. Each result has its own cursors and wake channel.
-func (q *SQL) Scope(name string) *SQL { return newSQL(api.Scope(q.Store, name)) }
-
-// Insert is like Append, but reports conflicts only in its results, and lets a handler send its own ID.
-func (q *SQL) Insert(ctx context.Context, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
-	return api.Insert(ctx, q.Store, envelopes)
-}
-
-// LookUp returns the result that Insert would give e, if the queue knows its ID or idempotency key. Otherwise the result
-// has no Outcome. It stores nothing.
-func (q *SQL) LookUp(ctx context.Context, e outboxstore.Envelope) (outboxstore.Result, error) {
-	return api.LookUp(ctx, q.Store, e)
-}
-
-func newSQL(store *outboxstore.Store) *SQL { return &SQL{Store: store, Protocol: Of(store)} }
 
 // Memory is a queue of the in-memory inbox.
 type Memory struct {
@@ -118,7 +98,10 @@ func NewMemory(work *uow.UnitOfWork, opts ...outboxstore.Option) *Memory {
 	return &Memory{Memory: store, Protocol: Of(store)}
 }
 
-// Insert is like [SQL.Insert].
+// ForEngine returns q in the form that a [queue.Engine] drives. Its Complete deletes the rows.
+func (q *Memory) ForEngine() queue.Source { return api.EngineSource(q.Memory) }
+
+// Insert is like the Insert of an [Appender].
 func (q *Memory) Insert(ctx context.Context, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
 	return api.InsertInMemory(ctx, q.Memory, envelopes)
 }

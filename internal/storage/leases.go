@@ -1,9 +1,12 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // Lease has the fields of outboxstore.Lease, which this package cannot import. It is an alias of an unnamed type, so
@@ -16,8 +19,7 @@ type Lease = struct {
 // Rejection describes a failed publish, or the nack of a stored message.
 type Rejection struct {
 	Lease Lease
-	// Error is the reason for the rejection. It is converted to valid UTF-8 and truncated at
-	// outboxstore.MaxErrorLength bytes.
+	// Error is the reason for the rejection. See [Rejection.StoredError].
 	Error string
 	// Delay is the time until the row is due again.
 	Delay time.Duration
@@ -36,9 +38,18 @@ type Rejection struct {
 	Rewind Rewind
 }
 
+// StoredError returns Error as a row stores it: as valid UTF-8, and truncated.
+func (r Rejection) StoredError() string {
+	const maxBytes = 2048 // documented as outboxstore.MaxErrorLength
+
+	// A dead row must have a nonempty error.
+	return cmp.Or(inbox.Clean(r.Error, maxBytes), "rejected")
+}
+
 // ReleaseOptions are the fields of an outboxstore.Release that only the library sets.
 type ReleaseOptions struct {
-	// UndoAttempt undoes the attempt that the claim has counted when it leased the row.
+	// UndoAttempt undoes the attempt that the claim has counted when it leased the row. An outbox cancels only a row
+	// without attempts, so the forwarder sets it for rows that it never passed to the publisher.
 	UndoAttempt bool
 	Rewind      Rewind
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -309,7 +309,7 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 }
 
 func claimStopsAtAGapInAKey(t *testing.T, b *storedBench) {
-	queue := queueapi.NewSQL(b.work).Scope(consumer)
+	queue := queuetest.Inbox(b.work, consumer)
 	b.requireClaimStopsAtAGap(t, queue, "inbox_stored", func(e outboxstore.Envelope) {
 		b.accept(t, inboxstore.Envelope{Consumer: consumer, Envelope: e})
 	})

@@ -15,7 +15,7 @@ import (
 type Outbox struct {
 	OutboxProtocol
 
-	// These fields are nil for a store in memory, and for a store that serves one of the inbox's queues.
+	// These fields are nil for a store in memory.
 
 	PurgeLag purge.LagFunc   // measures how far the oldest deletable row is past its retention
 	Erase    *erasure.Outbox // is the outbox's part of [Erase]

@@ -1,4 +1,5 @@
-// Package queuetest lets tests observe or replace the operations that an outbox does not export.
+// Package queuetest lets tests observe or replace the operations that an outbox does not export. It also lets
+// them drive an inbox queue without a subscriber.
 package queuetest
 
 import (

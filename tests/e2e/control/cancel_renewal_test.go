@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -53,9 +54,9 @@ func (c stepConn) Commit(ctx context.Context) error {
 }
 
 // queueWith returns the consumer's queue, as a subscriber would use it.
-func (f inboxFixture) queueWith(beforeCommit func()) *outboxstore.Store {
+func (f inboxFixture) queueWith(beforeCommit func()) *queuetest.InboxQueue {
 	work := uow.New(stepHooks{Beginner: uow.SQL(f.db), beforeCommit: beforeCommit}, f.work.Dialect())
-	return queueapi.NewSQL(work).Scope(f.consumer).Store
+	return queuetest.Inbox(work, f.consumer)
 }
 
 // claimUnstarted accepts a message and claims it.
@@ -86,7 +87,7 @@ func (f inboxFixture) aroundUnclaim(fn func(run func())) inboxFixture {
 
 // duringWrite returns a fixture that finds its row locked by write. The write commits once the
 // fixture has skipped the row.
-func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) inboxFixture {
+func (f inboxFixture) duringWrite(write func(*queuetest.InboxQueue) (int, error)) inboxFixture {
 	return f.aroundUnclaim(func(run func()) {
 		locked := make(chan struct{})
 		skipped := make(chan struct{})
@@ -115,18 +116,18 @@ func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
-		renew := func(queue *outboxstore.Store, l outboxstore.Lease) (int, error) {
+		renew := func(queue *queuetest.InboxQueue, l outboxstore.Lease) (int, error) {
 			return queueapi.Of(queue).Renew(ctx, []outboxstore.Lease{l}, time.Hour)
 		}
-		release := func(queue *outboxstore.Store, l outboxstore.Lease) (int, error) {
+		release := func(queue *queuetest.InboxQueue, l outboxstore.Lease) (int, error) {
 			return queue.Release(ctx, []outboxstore.Release{{Lease: l}})
 		}
 		for name, interleave := range map[string]func(inboxFixture, outboxstore.Lease) inboxFixture{
 			"during a renewal": func(f inboxFixture, l outboxstore.Lease) inboxFixture {
-				return f.duringWrite(func(queue *outboxstore.Store) (int, error) { return renew(queue, l) })
+				return f.duringWrite(func(queue *queuetest.InboxQueue) (int, error) { return renew(queue, l) })
 			},
 			"during a release": func(f inboxFixture, l outboxstore.Lease) inboxFixture {
-				return f.duringWrite(func(queue *outboxstore.Store) (int, error) { return release(queue, l) })
+				return f.duringWrite(func(queue *queuetest.InboxQueue) (int, error) { return release(queue, l) })
 			},
 			"after a release": func(f inboxFixture, l outboxstore.Lease) inboxFixture {
 				return f.aroundUnclaim(func(run func()) {

@@ -16,9 +16,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -284,7 +284,7 @@ func TestF3_ClaimOfAnEarlierReleaseCountsAsStarted(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.accept("claimed", "", 0)
-		queue := queueapi.NewSQL(s.work).Scope(f.consumer)
+		queue := queuetest.Inbox(s.work, f.consumer)
 		claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "host-1", Limit: 1, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, 1)

@@ -12,9 +12,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -31,7 +31,7 @@ type fixture struct {
 	work   *uow.UnitOfWork
 	in     *inboxstore.Store
 	out    *outboxstore.Store
-	queues *queueapi.SQL // claims from inbox_stored, as a subscriber does
+	queues *queuetest.InboxQueue // claims from inbox_stored, as a subscriber does
 
 	runners    map[string]*sqlrun.Runner // by file
 	filled     map[string]int            // the number of messages, by ID prefix
@@ -66,7 +66,7 @@ type operation struct {
 func (f *fixture) run(operations []operation) costs {
 	f.in = inboxstore.New(f.work)
 	f.out = outboxstore.New(f.work)
-	f.queues = queueapi.NewSQL(f.work).Scope(subject.consumer)
+	f.queues = queuetest.Inbox(f.work, subject.consumer)
 
 	for _, o := range operations {
 		func() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -29,16 +30,16 @@ var inHandlers = slices.DeleteFunc(slices.Clone(operations), func(o operation) b
 
 // besideBacklog holds the operations that run beside due messages.
 var besideBacklog = slices.Concat(named("backlog, ", readOperations), named("backlog, ", gaugeOperations), named("backlog, ", summaryChecks), named("backlog, ", shortcutOperations), []operation{
-	{"backlog, inbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.queues.Store) }},
+	{"backlog, inbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.queues) }},
 	{"backlog, inbox: claim for an idle consumer", func(ctx context.Context, f *fixture) {
-		equal(0, len(must(f.queues.Scope(idle.consumer).Claim(ctx, claimRequest))))
+		equal(0, len(must(queuetest.Inbox(f.work, idle.consumer).Claim(ctx, claimRequest))))
 	}},
 	{"backlog, inbox: claim for an idle consumer that had an ordering key", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
 		e.Consumer = "formerly keyed"
 		e.OrderingKey = f.id()
 		must(f.in.AcceptOwn(ctx, e))
-		queue := f.queues.Scope(e.Consumer)
+		queue := queuetest.Inbox(f.work, e.Consumer)
 		equal(1, must(queue.Release(ctx, []outboxstore.Release{{Lease: claim(ctx, queue, 1)[0]}})))
 		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
 		queue.WakeUp()
@@ -64,7 +65,7 @@ func named(prefix string, operations []operation) []operation {
 var claimRequest = outboxstore.ClaimRequest{Owner: "test", Limit: page, Lease: time.Hour}
 
 // claimPage claims twice, because a claim starts where the previous one stopped.
-func claimPage(ctx context.Context, queue *outboxstore.Store) {
+func claimPage(ctx context.Context, queue outboxstore.Source) {
 	for range 2 {
 		equal(page, len(must(queue.Claim(ctx, claimRequest))))
 	}

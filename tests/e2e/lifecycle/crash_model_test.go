@@ -25,6 +25,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
@@ -197,7 +198,7 @@ func (m *crashMachine) replay(t *rapid.T) {
 }
 
 // claim leases all messages without starting them, and expires the leases.
-func (m *crashMachine) claim(t *rapid.T) (queue *outboxstore.Store, leases []outboxstore.Release) {
+func (m *crashMachine) claim(t *rapid.T) (queue *queuetest.InboxQueue, leases []outboxstore.Release) {
 	m.makeDue(t)
 	queue = openQueue(m.db.other, "billing")
 	if m.retries {

@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -95,8 +95,8 @@ func (m *machine) queues() (names []string) {
 	return names
 }
 
-func openQueue(work *uow.UnitOfWork, name string) *outboxstore.Store {
-	return queueapi.NewSQL(work).Scope(name).Store
+func openQueue(work *uow.UnitOfWork, name string) *queuetest.InboxQueue {
+	return queuetest.Inbox(work, name)
 }
 
 // claim leases the due rows for a millisecond, and returns their leases by queue.

@@ -22,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -119,7 +120,7 @@ func (p page) every(t *testing.T) {
 		return err
 	}))
 
-	queue := queueapi.NewSQL(p.work).Scope("shipping")
+	queue := queuetest.Inbox(p.work, "shipping")
 	for _, key := range []string{"", "-keyed"} {
 		e := accepted("running" + key)
 		e.Consumer = "shipping"

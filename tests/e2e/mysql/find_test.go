@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -138,7 +139,7 @@ func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 				}
 			}
 
-			queue := queueapi.NewSQL(work).Scope("billing")
+			queue := queuetest.Inbox(work, "billing")
 			claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
 			require.NoError(t, err)
 			require.Len(t, claimed, 1)

@@ -1,6 +1,7 @@
 package outbox_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -19,7 +21,7 @@ import (
 var claimAll = outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour}
 
 // leaseNew appends an envelope and claims it.
-func leaseNew(t *testing.T, store *outboxstore.Store, e outboxstore.Envelope) outboxstore.Lease {
+func leaseNew(t *testing.T, store queuetest.Queue, e outboxstore.Envelope) outboxstore.Lease {
 	_, err := store.AppendOwn(t.Context(), e)
 	require.NoError(t, err)
 	claimed, err := store.Claim(t.Context(), claimAll)
@@ -78,8 +80,13 @@ func TestC3_ClaimsCauseNoSerializationFailure(t *testing.T) {
 	db := fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "options", "-c default_transaction_isolation=serializable"))
 	db.MustExec(`CREATE TABLE stock AS SELECT 0 AS n`)
 	outbox := fixture.NewOutbox(db)
-	queue := queueapi.NewSQL(outbox.UnitOfWork()).Scope("c").Store
-	for _, store := range []*outboxstore.Store{outbox, queue} {
+	queue := queuetest.Inbox(outbox.UnitOfWork(), "c")
+
+	type joiningQueue interface {
+		queuetest.Queue
+		AppendTx(ctx context.Context, tx any, envelopes ...outboxstore.Envelope) ([]outboxstore.Result, error)
+	}
+	for _, store := range []joiningQueue{outbox, queue} {
 		lease := leaseNew(t, store, fixture.Entry("", 1))
 		tx := db.MustBegin()
 		t.Cleanup(func() { _ = tx.Rollback() })

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -25,7 +26,7 @@ import (
 
 // keyedQueue is an outbox or an inbox queue whose claims search for ordering keys.
 type keyedQueue struct {
-	*outboxstore.Store
+	queuetest.Queue
 	t      *testing.T
 	db     *sqlx.DB
 	filter storage.TopicFilter
@@ -88,12 +89,12 @@ func onKeyedQueues(t *testing.T, names []string, test func(*testing.T, *keyedQue
 		t.Run(name, func(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
 			q := &keyedQueue{t: t, db: db, table: "outbox_messages", finished: "forwarded"}
-			q.Store = outboxstore.New(uow.New(metered{uow.SQLX(db), &q.meter}, dialect.Postgres))
+			q.Queue = outboxstore.New(uow.New(metered{uow.SQLX(db), &q.meter}, dialect.Postgres))
 			switch name {
 			case "topic filter":
 				q.filter = storage.OnlyTopics("topic")
 			case "inbox":
-				q.Store = queueapi.NewSQL(q.UnitOfWork()).Scope("c").Store
+				q.Queue = queuetest.Inbox(q.UnitOfWork(), "c")
 				q.table = "inbox_stored"
 				q.finished = "processed"
 				q.column = ", consumer"

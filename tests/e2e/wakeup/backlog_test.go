@@ -21,10 +21,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -120,7 +120,7 @@ func postpone(t *testing.T, store *inboxstore.Store, consumer, id, key string, d
 func fillBacklog(t *testing.T, work *uow.UnitOfWork, consumer string, n int) {
 	ctx := t.Context()
 	store := inboxstore.New(work)
-	queue := queueapi.NewSQL(work).Scope(consumer)
+	queue := queuetest.Inbox(work, consumer)
 
 	accept := func(due time.Duration) {
 		for range n {

@@ -22,9 +22,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -210,7 +210,6 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 	ctx := t.Context()
 	work := uow.New(uow.SQL(db), d)
 
-	queues := queueapi.NewSQL(work)
 	names := []string{"empty"}
 	want := []string{}
 	add := func(name string, due bool, lease time.Duration, envelopes ...outboxstore.Envelope) {
@@ -219,7 +218,7 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 			want = append(want, name)
 		}
 
-		queue := queues.Scope(name)
+		queue := queuetest.Inbox(work, name)
 		_, err := queue.AppendOwn(ctx, envelopes...)
 		require.NoError(t, err)
 

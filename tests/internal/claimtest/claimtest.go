@@ -13,20 +13,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Queue is an outbox or the queue of an inbox consumer.
-type Queue interface {
-	outboxstore.Source
-	Stats(ctx context.Context) (outboxstore.Stats, error)
-	AppendOwn(ctx context.Context, envelopes ...outboxstore.Envelope) ([]outboxstore.Result, error)
-}
+type Queue = queuetest.Queue
 
 // Inbox returns the queue of a consumer.
 func Inbox(work *uow.UnitOfWork, consumer string) Queue {
-	return queueapi.NewSQL(work).Scope(consumer)
+	return queuetest.Inbox(work, consumer)
 }
 
 // row describes a message. Sizes are in bytes.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -61,7 +62,7 @@ func addForAnyTopic(t *testing.T, q Queue) {
 	case *queueapi.Memory:
 		require.True(t, q.Replace(outboxstore.Envelope{Message: message.NewMessage("any", nil)}))
 
-	case *queueapi.SQL:
+	case *queuetest.InboxQueue:
 		work := q.UnitOfWork()
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)

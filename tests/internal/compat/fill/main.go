@@ -48,6 +48,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/internal/compat/backlog"
@@ -214,7 +215,7 @@ func (f filling) stored() error {
 	if err := errors.Join(subscriber.Close(), accept("accepted, leased")); err != nil {
 		return err
 	}
-	queue := queueapi.NewSQL(f.work).Scope(consumer)
+	queue := queuetest.Inbox(f.work, consumer)
 	claimed, err := queue.Claim(f.ctx, outboxstore.ClaimRequest{Owner: "fill", Limit: 1, Lease: time.Second})
 	if err == nil && len(claimed) != 1 {
 		err = fmt.Errorf("%d accepted messages were leased", len(claimed))

@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -90,7 +90,7 @@ func (s *service) crash(sample sample) {
 	if sample.retry {
 		name = rowformat.RetryQueue(name)
 	}
-	queue := queueapi.NewSQL(s.work).Scope(name)
+	queue := queuetest.Inbox(s.work, name)
 	claimed, err := queue.Claim(s.ctx, outboxstore.ClaimRequest{Owner: serviceName, Limit: 1, Lease: time.Millisecond})
 	require.NoError(s.t, err)
 	require.Len(s.t, claimed, 1, sample.name)

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -63,7 +63,7 @@ func (s *service) fillHung() {
 	s.run([]string{payments}, func() { s.send(hung) })
 
 	work := s.in.UnitOfWork()
-	queue := queueapi.NewSQL(work).Scope(charge)
+	queue := queuetest.Inbox(work, charge)
 	claimed, err := queue.Claim(s.ctx, outboxstore.ClaimRequest{Owner: serviceName, Limit: 1, Lease: time.Millisecond})
 	require.NoError(s.t, err)
 	require.Len(s.t, claimed, 1)

@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -45,7 +45,7 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 
 // abandonLease claims the queue's first message, like a process that then crashes.
 func (s *service) abandonLease(name string) {
-	queue := queueapi.NewSQL(s.in.UnitOfWork()).Scope(name)
+	queue := queuetest.Inbox(s.in.UnitOfWork(), name)
 	claimed, err := queue.Claim(s.ctx, outboxstore.ClaimRequest{Owner: serviceName, Limit: 1, Lease: time.Millisecond})
 	require.NoError(s.t, err)
 	require.Len(s.t, claimed, 1, name)

@@ -1,10 +1,11 @@
-package outboxstore
+package sqlqueue
 
 import (
 	"context"
 	"crypto/rand"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
@@ -12,30 +13,28 @@ import (
 // This file connects a [storage.Gate] to its queue. A gate applies the rate and concurrency limits of a throttled
 // consumer: it decides when the engine claims, and which rows.
 
-// claimAtGate is [Store.Claim] for a throttled consumer. The gate runs the statements. This function
+// claimAtGate is [Queue.Claim] for a throttled consumer. The gate runs the statements. This function
 // tells it where the last search stopped, and decodes the rows that it leases.
 //
 // scanCursor holds the queue's mark: the due time from which the next search looks for new rows. Each search advances
 // it to the database's current time. A full claim ignores the mark, and finds the rows that committed late.
-func claimAtGate(
-	ctx context.Context, request ClaimRequest, scanCursor *cursor.Scan, opts storage.ClaimOptions,
-) ([]Claimed, error) {
+func (q *Queue) claimAtGate(ctx context.Context, request queue.ClaimRequest, scanCursor *cursor.Scan) ([]*queue.Row, error) {
 	leaseToken := rand.Text()
 
 	// The gate calls ScanRow for each row that it leases, even in a transaction that is then rolled back. Only the rows
 	// in its final result, seqs, are returned.
-	claimedBySeq := map[int64]Claimed{}
+	claimedBySeq := map[int64]*queue.Row{}
 
 	// AdvanceMark sets these before each search, so they describe the gate's last search.
 	var pos cursor.Position
 	var began time.Time
 
-	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
+	seqs, err := request.Options.Gate.Claim(ctx, storage.GateClaim{
 		Owner:          request.Owner,
 		LeaseToken:     leaseToken,
 		Lease:          request.Lease,
 		FreeWorkers:    request.Limit, // with a gate, the engine requests one row per free worker
-		OnExpiredLease: opts.OnExpiredLease,
+		OnExpiredLease: request.Options.OnExpiredLease,
 		AdvanceMark: func(databaseNow int64) (int64, bool) {
 			began = time.Now()
 			pos = scanCursor.BeginThrottledClaim(began, databaseNow)
@@ -47,12 +46,12 @@ func claimAtGate(
 				return 0, err
 			}
 
-			claimedBySeq[*row.seq] = row.toClaimed(leaseToken)
+			claimedBySeq[*row.seq] = q.newRow(&row, leaseToken)
 			return *row.seq, nil
 		},
 	})
 	if err != nil {
-		return nil, wrap("claim", err)
+		return nil, q.wrap("claim", err)
 	}
 
 	foundRows := len(seqs) > 0
@@ -60,7 +59,7 @@ func claimAtGate(
 	// Report the duration, so that slow full claims run less often.
 	scanCursor.Finish(pos, time.Since(began), foundRows, time.Now())
 
-	rows := make([]Claimed, len(seqs))
+	rows := make([]*queue.Row, len(seqs))
 	for i, seq := range seqs {
 		rows[i] = claimedBySeq[seq]
 	}

@@ -1,4 +1,4 @@
-package outboxstore
+package sqlqueue
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
@@ -72,9 +73,11 @@ func (c *autocommitChooser) recordMiss(label string, now time.Time) {
 	}
 }
 
-// complete records leased rows as published if keep is true, and deletes them otherwise. It completes a few rows in one
-// round trip if the dialect can, and otherwise uses a transaction. It returns the number of rows changed.
-func (q *sqlQueue) complete(ctx context.Context, leases []Lease, keep bool) (int, error) {
+// Complete records leased rows of the outbox as published if keep is true, and deletes them otherwise. It completes a
+// few rows in one round trip if the dialect can, and otherwise uses a transaction.
+//
+// An inbox queue lacks these statements. Its store completes a row together with the message's inbox row.
+func (q *Queue) Complete(ctx context.Context, leases []queue.Lease, keep bool) (int, error) {
 	statement := q.sql.complete
 	if !keep {
 		statement = q.sql.remove
@@ -132,7 +135,7 @@ type wireClaim struct {
 }
 
 // groupByLeaseToken groups leases by their token, in the order in which the tokens first appear.
-func groupByLeaseToken(leases []Lease) (claims []wireClaim) {
+func groupByLeaseToken(leases []queue.Lease) (claims []wireClaim) {
 	at := map[string]int{}
 	for _, l := range leases {
 		i, known := at[l.Receipt]

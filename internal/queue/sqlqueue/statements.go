@@ -1,23 +1,13 @@
-package outboxstore
+package sqlqueue
 
 import (
-	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// sqlQueue claims due rows, and renews and ends their leases.
-type sqlQueue struct {
-	db      *sqlrun.Runner
-	sql     *queueStatements
-	table   *sqlTable
-	cursors *cursor.Set // owned by [sqlOrdering]
-
-	autocommit autocommitChooser
-}
-
-// queueStatements describes how a dialect claims and completes rows. The databases need different statements, so the
-// store chooses among them once.
-type queueStatements struct {
+// statements describes how a dialect claims and completes rows. The databases need different statements, so the
+// table chooses among them once.
+type statements struct {
 	// The statements of an [unfilteredClaim], which all take the same arguments. Each leases the due rows without an
 	// ordering key, and they differ in how they find the other rows:
 	//
@@ -56,36 +46,36 @@ type completeStatement struct {
 	forSmallTable, forLargeTable string // see [autocommitChooser]; [sqlrun.NoStatement] if the dialect lacks them
 }
 
-// chooseQueueStatements selects the statements that the dialect of t has. Variants are found by a suffix on the name,
+// chooseStatements selects the statements that the dialect of db has. Variants are found by a suffix on the name,
 // such as "_one".
-func chooseQueueStatements(t *sqlTable) *queueStatements {
+func chooseStatements(db *sqlrun.Runner, box storage.Box) *statements {
 	// claim uses the first of names that the dialect has.
 	claim := func(names ...string) claimStatement {
-		name := t.db.FirstAvailable(names...)
+		name := db.FirstAvailable(names...)
 		return claimStatement{
 			name:           name,
-			returnsExpired: !t.isOutbox(),
-			singleRow:      t.db.FirstAvailable(name + "_one"),
+			returnsExpired: box == storage.Inbox,
+			singleRow:      db.FirstAvailable(name + "_one"),
 		}
 	}
 
 	complete := func(verb string) completeStatement {
 		return completeStatement{
 			name:          verb + "_claims",
-			forSmallTable: t.db.FirstAvailable(verb + "_small"),
-			forLargeTable: t.db.FirstAvailable(verb + "_large"),
+			forSmallTable: db.FirstAvailable(verb + "_small"),
+			forLargeTable: db.FirstAvailable(verb + "_large"),
 		}
 	}
 
-	return &queueStatements{
+	return &statements{
 		claimNextKeys:          claim("claim_marked", "claim_bounded"),
 		claimKeyless:           claim("claim_keyless"),
 		claimDueKeys:           claim("claim_due_keys"),
-		takesKeyMark:           t.db.Has("claim_marked"),
-		hasBeforeClaim:         t.db.Has("before_claim"),
-		hasBeforeClaimOne:      t.db.Has("before_claim_one"),
-		hasClaimable:           t.db.Has("claimable"),
-		hasClaimableKeysMarked: t.db.Has("claimable_keys_marked"),
+		takesKeyMark:           db.Has("claim_marked"),
+		hasBeforeClaim:         db.Has("before_claim"),
+		hasBeforeClaimOne:      db.Has("before_claim_one"),
+		hasClaimable:           db.Has("claimable"),
+		hasClaimableKeysMarked: db.Has("claimable_keys_marked"),
 		complete:               complete("complete"),
 		remove:                 complete("remove"),
 	}

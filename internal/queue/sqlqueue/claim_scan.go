@@ -1,4 +1,4 @@
-package outboxstore
+package sqlqueue
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -22,18 +23,19 @@ import (
 //     uses a mark cannot see the rows below it, so only a scan without a mark can establish the next one.
 //   - Shortcuts are cheaper statements for a queue without a backlog. If one is not enough, the general statement runs.
 
-// unfilteredClaim is one call of [Store.Claim] without a topic filter. It may run several statements.
+// unfilteredClaim is one call of [Queue.Claim] without a topic filter. It may run several statements.
 //
 // It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
 // cheaply. If most keys are not due, it finds them by due time instead.
 type unfilteredClaim struct {
-	queue     *sqlQueue
-	remaining ClaimRequest    // the request, with its limits reduced by the rows leased so far
-	topic     string          // limits an inbox queue to one topic; see [storage.ClaimOptions]
-	scan      *cursor.Scan    // remembers between claims where they stopped
-	pos       cursor.Position // where this claim searches
-	rows      []Claimed       // the rows leased so far
-	took      time.Duration   // total duration of the claim statements
+	queue     *Queue
+	remaining queue.ClaimRequest // the request, with its limits reduced by the rows leased so far
+	topic     string             // limits an inbox queue to one topic; see [storage.ClaimOptions]
+	scan      *cursor.Scan       // remembers between claims where they stopped
+	pos       cursor.Position    // where this claim searches
+	rows      []*queue.Row       // the rows leased so far
+	expired   []expiredLease     // the leases that those rows had before
+	took      time.Duration      // total duration of the claim statements
 
 	hasPlannerSettings bool // in the current transaction
 }
@@ -61,7 +63,7 @@ func (c *unfilteredClaim) quickReadFindsNothing(ctx context.Context) bool {
 
 	// If the statement returns no row, assume that there is something to claim.
 	claimable := true
-	_, err := q.db.RowWithoutTx(ctx, "claimable", q.table.withQueueName(c.pos.From, c.pos.KeysFrom), &claimable)
+	_, err := q.db.RowWithoutTx(ctx, "claimable", q.WithName(c.pos.From, c.pos.KeysFrom), &claimable)
 	if err != nil {
 		return false // the claim runs, and reports its own error
 	}
@@ -161,7 +163,7 @@ func (c *unfilteredClaim) reportToCursor() {
 		// while expired leases are waiting, because only a full claim finds those of rows without a key. If every row
 		// here had been claimed before, the rows may come from expired leases, and more may be left. Report at most
 		// SlowClaim then, which is the longest duration that causes no postponement.
-		anyFirstAttempt := slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 })
+		anyFirstAttempt := slices.ContainsFunc(c.rows, func(row *queue.Row) bool { return row.Attempt == 1 })
 		if !anyFirstAttempt {
 			took = min(took, cursor.SlowClaim)
 		}
@@ -243,7 +245,8 @@ func (c *unfilteredClaim) claimDueKeys(ctx context.Context) (searchedAll bool, e
 
 // claimResult is the result of one claim statement.
 type claimResult struct {
-	rows []Claimed
+	rows    []*queue.Row
+	expired []expiredLease
 	// stoppedAtKey is the statement's first column: the ordering key at which its scan stopped early, or
 	// "+" if it may have missed rows. It is empty if the statement has examined everything.
 	stoppedAtKey string
@@ -297,6 +300,7 @@ func (c *unfilteredClaim) leaseInTransaction(
 		c.scan.RepeatFull() // a resumed claim would miss the rows that did not fit
 	}
 
+	c.expired = append(c.expired, found.expired...)
 	if c.rows == nil {
 		c.rows = found.rows
 	} else {
@@ -335,7 +339,7 @@ func (c *unfilteredClaim) leaseOne(ctx context.Context, statement claimStatement
 		return claimResult{}, err
 	}
 
-	args := q.table.withQueueName(c.remaining.Owner, leaseToken, c.remaining.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
+	args := q.WithName(c.remaining.Owner, leaseToken, c.remaining.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
 	return c.query(ctx, claimStatement{name: statement.singleRow}, args, leaseToken)
 }
 
@@ -356,7 +360,7 @@ func (c *unfilteredClaim) query(
 ) (found claimResult, err error) {
 	var row claimColumns
 	var dest []any
-	if c.queue.table.isOutbox() {
+	if c.queue.IsOutbox() {
 		dest = append(row.dest(), &row.unclassified)
 	} else {
 		dest = row.inboxDest()
@@ -377,11 +381,17 @@ func (c *unfilteredClaim) query(
 		// max retains a nonempty value, whichever result row carries it, because "" sorts before any other string.
 		found.stoppedAtKey = max(found.stoppedAtKey, emptyIfNil(row.stoppedAtKey))
 
-		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
-			if found.rows == nil {
-				found.rows = make([]Claimed, 0, min(max(1, c.pos.LastRowCount), c.remaining.Limit))
-			}
-			found.rows = append(found.rows, row.toClaimed(leaseToken))
+		if row.seq == nil { // a statement that leases nothing returns one row of NULLs
+			return nil
+		}
+
+		if found.rows == nil {
+			found.rows = make([]*queue.Row, 0, min(max(1, c.pos.LastRowCount), c.remaining.Limit))
+		}
+		found.rows = append(found.rows, c.queue.newRow(&row, leaseToken))
+
+		if expired := row.leaseExpired.Int16; expired >= expiredBeforeStart {
+			found.expired = append(found.expired, expiredLease{seq: *row.seq, started: expired >= expiredAfterStart})
 		}
 
 		return nil
@@ -404,8 +414,8 @@ func (c *unfilteredClaim) args(pos cursor.Position, leaseToken string) []any {
 		pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full, request.MaxBytes,
 	}
 
-	if !q.table.isOutbox() {
-		args = append(args, *q.table.queueName, c.topic)
+	if !q.IsOutbox() {
+		args = append(args, q.name, c.topic)
 	}
 	if q.sql.takesKeyMark {
 		args = append(args, pos.KeysFrom)

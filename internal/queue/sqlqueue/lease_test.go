@@ -1,4 +1,4 @@
-package outboxstore
+package sqlqueue
 
 import (
 	"testing"
@@ -6,34 +6,34 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
-	store := newStore(sqlTable{db: sqlrun.New(nil)}, nil, nil)
+	q := NewOutbox(sqlrun.New(nil), nil)
 	now := time.Now()
 	orders := storage.OnlyTopics("orders")
 	mail := storage.OnlyTopics("mail")
 	for _, filter := range []storage.TopicFilter{orders, mail} {
-		scan := store.ordering.cursors.OfFilter(filter)
+		scan := q.cursors.OfFilter(filter)
 		scan.Finish(scan.BeginClaim(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
 	}
 
-	_, err := store.Release(t.Context(), nil)
+	_, err := q.Release(t.Context(), nil)
 	require.NoError(t, err)
-	require.False(t, store.ordering.cursors.OfFilter(orders).BeginClaim(now).Full, "after an empty release")
+	require.False(t, q.cursors.OfFilter(orders).BeginClaim(now).Full, "after an empty release")
 
 	// A failed release may have committed, so it rewinds the cursors too.
-	release := Release{Lease: Lease{Seq: 1, Receipt: "r"}}
-	backend.Set(&release, storage.ReleaseOptions{Rewind: storage.Rewind{Filter: orders}})
-	_, err = store.Release(t.Context(), []Release{release})
+	release := queue.Release{Lease: queue.Lease{Seq: 1, Receipt: "r"}}
+	release.Options.Rewind.Filter = orders
+	_, err = q.Release(t.Context(), []queue.Release{release})
 	require.Error(t, err)
 
-	require.True(t, store.ordering.cursors.OfFilter(orders).BeginClaim(now).Full, "the released topic")
-	require.False(t, store.ordering.cursors.OfFilter(mail).BeginClaim(now).Full, "an unrelated topic")
+	require.True(t, q.cursors.OfFilter(orders).BeginClaim(now).Full, "the released topic")
+	require.False(t, q.cursors.OfFilter(mail).BeginClaim(now).Full, "an unrelated topic")
 }
 
 func TestCompletionNeedsFewLabels(t *testing.T) {

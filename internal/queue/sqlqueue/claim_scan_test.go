@@ -1,4 +1,4 @@
-package outboxstore
+package sqlqueue
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 )
 
@@ -19,7 +20,7 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 				scan: &scan,
 				pos:  scan.BeginClaim(now.Add(-time.Hour)),
 				took: time.Hour,
-				rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}},
+				rows: []*queue.Row{{Attempt: attempt, Envelope: queue.Envelope{DueAt: now}}},
 			}
 			c.reportToCursor()
 		}

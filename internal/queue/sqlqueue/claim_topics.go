@@ -1,4 +1,4 @@
-package outboxstore
+package sqlqueue
 
 import (
 	"context"
@@ -9,13 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/cursor"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// claimFiltered is [Store.Claim] for a forwarder with a topic filter. It leases rows, and moves the filter's cursor.
+// claimFiltered is [Queue.Claim] for a forwarder with a topic filter. It leases rows, and moves the filter's cursor.
 //
 // The excluded topics can have a large backlog, which a claim should not read every time. [cursor.FilterScan] therefore
 // decides for each claim whether it includes two expensive steps:
@@ -29,7 +30,7 @@ import (
 //
 // Both steps skip the backlog of the excluded topics. A search still reads excluded rows with an ordering key while at
 // least 1,000 selected ones are due. On SQLite, a search holds the write lock.
-func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
+func (q *Queue) claimFiltered(ctx context.Context, request queue.ClaimRequest, filter storage.TopicFilter) ([]*queue.Row, error) {
 	filterCursor := q.cursors.OfFilter(filter)
 
 	// One transaction examines a limited number of ordering keys. If it leases nothing although keys remain, continue
@@ -46,11 +47,11 @@ func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filt
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			filterCursor.Restart() // BeginClaim has removed keys from the queue, and only a search finds them again
-			return nil, wrap("claim", err)
+			return nil, q.wrap("claim", err)
 		}
 
 		c.result.Rows = cursorRows(c.claimed)
-		c.result.Filled = request.filledBy(c.claimed)
+		c.result.Filled = len(c.claimed) >= request.Limit || totalBytes(c.claimed) >= request.MaxBytes
 		moreToExamine := filterCursor.Finish(c.pos, c.result, time.Now())
 
 		if len(c.claimed) > 0 || !moreToExamine {
@@ -67,11 +68,11 @@ type filteredClaim struct {
 	filterJSON string // see [encodeFilter]
 	pos        cursor.FilterPosition
 	result     cursor.FilterResult
-	claimed    []Claimed
+	claimed    []*queue.Row
 }
 
 // runFilteredClaim runs the statements of c in the transaction of ctx, and stores their results in c.
-func (q *sqlQueue) runFilteredClaim(ctx context.Context, request ClaimRequest, c *filteredClaim) error {
+func (q *Queue) runFilteredClaim(ctx context.Context, request queue.ClaimRequest, c *filteredClaim) error {
 	// The transaction may be retried, so discard the results of an earlier try.
 	c.result.FoundKeys = nil
 	c.claimed = nil
@@ -100,7 +101,7 @@ func (q *sqlQueue) runFilteredClaim(ctx context.Context, request ClaimRequest, c
 
 // searchKeys finds up to [cursor.MaxKeys] ordering keys whose oldest unfinished row is claimable and has a selected
 // topic. It stores them in c.result, with the search's duration, which decides how soon the next search runs.
-func (q *sqlQueue) searchKeys(ctx context.Context, c *filteredClaim) error {
+func (q *Queue) searchKeys(ctx context.Context, c *filteredClaim) error {
 	var key *string
 	var oldest sql.NullInt64
 	statement := "claimable_keys"
@@ -139,7 +140,7 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *filteredClaim) error {
 
 // leaseFilteredRows leases due rows of the selected topics: those without an ordering key, and those of
 // the keys that were queued or that the search has found. It stores them in c.claimed.
-func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, c *filteredClaim) error {
+func (q *Queue) leaseFilteredRows(ctx context.Context, request queue.ClaimRequest, c *filteredClaim) error {
 	// Keys are hex-encoded, because a row written by another program may contain bytes that JSON cannot represent. keys
 	// must not be nil, which would encode as null instead of an array.
 	keys := []string{}
@@ -164,7 +165,7 @@ func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, 
 		}
 
 		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
-			c.claimed = append(c.claimed, row.toClaimed(leaseToken))
+			c.claimed = append(c.claimed, q.newRow(&row, leaseToken))
 		}
 		return nil
 	})

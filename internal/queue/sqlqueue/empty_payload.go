@@ -1,4 +1,4 @@
-package outboxstore
+package sqlqueue
 
 import "strings"
 
@@ -10,8 +10,8 @@ const (
 	emptyPayloadSuffix = " "
 )
 
-// payloadSuffix returns the text to append to the JSON metadata of a row with this payload.
-func payloadSuffix(payload []byte) string {
+// PayloadSuffix returns the text to append to the JSON metadata of a row with this payload.
+func PayloadSuffix(payload []byte) string {
 	switch {
 	case payload == nil:
 		return nilPayloadSuffix
@@ -21,19 +21,19 @@ func payloadSuffix(payload []byte) string {
 	return ""
 }
 
-// cutPayloadSuffix splits a row's metadata into its JSON object and its suffix, which may be empty.
-func cutPayloadSuffix(metadata string) (object, suffix string) {
+// CutPayloadSuffix splits a row's metadata into its JSON object and its suffix, which may be empty.
+func CutPayloadSuffix(metadata string) (object, suffix string) {
 	object = strings.TrimRight(metadata, nilPayloadSuffix+emptyPayloadSuffix)
 	return object, metadata[len(object):]
 }
 
 // exactPayload returns the row's payload, which is nil or empty as it was when it was appended.
-func (r *messageColumns) exactPayload() []byte {
+func (r *MessageColumns) exactPayload() []byte {
 	if len(r.payload) > 0 {
 		return r.payload
 	}
 
-	_, suffix := cutPayloadSuffix(r.metadata)
+	_, suffix := CutPayloadSuffix(r.Metadata)
 	switch suffix {
 	case nilPayloadSuffix:
 		return nil
