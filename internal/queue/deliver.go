@@ -159,16 +159,14 @@ func (e *Engine) reject(row *Row, err error, policy RetryPolicy) {
 	e.releaseRestOfLane(row)
 }
 
-// errPanic is stored in a row whose delivery has panicked. Only a publisher runs the application's code in a worker.
-var errPanic = errors.New("outboxstore: the publisher panicked")
-
 // rejectAfterPanic buffers a rejection of a row whose delivery has panicked, and releases the rest of its lane. Unless
 // the rejection makes the row dead, the row stays leased until its lease expires, so that it does not immediately crash
 // another process too.
 func (e *Engine) rejectAfterPanic(row *Row) {
 	t := e.cfg.Telemetry
+	errPanic := errors.New(t.names.destination + " panicked")
 	t.Count(t.Metrics.Panics, row)
-	t.logError(logDestinationPanicked, errPanic, t.LogFields(row))
+	t.logDestinationError(logDestinationPanicked, errPanic, t.LogFields(row))
 
 	limit := e.cfg.Destination.RetryPolicy(row).MaxRejections
 	if row.Rejections+1 >= limit {

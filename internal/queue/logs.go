@@ -108,6 +108,15 @@ func (t *Telemetry) logError(line logline.Error, err error, fields watermill.Log
 	line.Log(t.logger, err, t.withConsumerField(fields))
 }
 
+// logDestinationError is like logError, for a line whose remedy concerns the publisher. An inbox queue has no publisher,
+// so its line omits the remedy.
+func (t *Telemetry) logDestinationError(line logline.Error, err error, fields watermill.LogFields) {
+	if t.names.consumer != "" {
+		line.Remedy = ""
+	}
+	t.logError(line, err, fields)
+}
+
 // logRepeating is like logError, for a line that can occur for every message; see [logline.Error.LogRepeating].
 func (t *Telemetry) logRepeating(line logline.Error, err error, fields watermill.LogFields) {
 	line.Event, line.Message = t.adaptLogLine(line.Event, line.Message)

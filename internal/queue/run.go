@@ -149,7 +149,7 @@ func (r *run) awaitWorkers(deadline time.Time, abortDeliveries context.CancelFun
 		}
 	}
 
-	r.cfg.Telemetry.logError(logDestinationStuck, context.DeadlineExceeded, nil)
+	r.cfg.Telemetry.logDestinationError(logDestinationStuck, context.DeadlineExceeded, nil)
 }
 
 // flushWithRetries writes the remaining results to the table during shutdown. It always makes one

@@ -17,6 +17,7 @@ import (
 // Names holds the names of a queue in logs, metrics and spans.
 type Names struct {
 	queue        string // describes the queue in an error
+	destination  string // starts the error for a panic of the destination
 	logPrefix    string // first word of log messages: "Outbox" or "Inbox"
 	metricPrefix string
 	labelKey     string // metric attribute and log field: "topic" or "consumer"
@@ -32,6 +33,7 @@ type Names struct {
 func OutboxNames(messagingSystem string) Names {
 	return Names{
 		queue:           "the outbox",
+		destination:     "outboxstore: the publisher",
 		logPrefix:       "Outbox",
 		metricPrefix:    telemetry.Outbox,
 		labelKey:        "topic",
@@ -46,6 +48,7 @@ func OutboxNames(messagingSystem string) Names {
 func InboxNames(consumer string) Names {
 	return Names{
 		queue:           fmt.Sprintf("consumer %q", consumer),
+		destination:     "inboxstore: the subscriber",
 		logPrefix:       "Inbox",
 		metricPrefix:    telemetry.Stored,
 		labelKey:        "consumer",

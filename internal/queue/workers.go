@@ -65,10 +65,10 @@ func (r *run) runWorker(deliverCtx context.Context, stopClaiming context.CancelF
 
 		p := recover()
 		if p == nil {
-			p = errors.New("outboxstore: the publisher called runtime.Goexit")
+			p = errors.New(r.cfg.Telemetry.names.destination + " called runtime.Goexit")
 		}
 
-		r.cfg.Telemetry.logError(logEnginePanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
+		r.cfg.Telemetry.logDestinationError(logEnginePanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
 
 		// Run raises the panic again after it has written the outcomes.
 		r.mu.Lock()
