@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -250,4 +251,42 @@ func (p *pausableSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) 
 		return nil, nil
 	}
 	return p.Memory.Claim(ctx, r)
+}
+
+// A row that is claimed behind a stuck row of its key is never passed to the publisher, so it must not be charged an attempt.
+func TestRowBehindAHangingPublicationStaysCancelable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		work := uow.NewMemory()
+		source := &claimCounter{Memory: outboxstore.NewMemory(work)}
+		for _, id := range []string{"hang", "later"} {
+			_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), OrderingKey: "key"})
+			require.NoError(t, err)
+		}
+
+		_, err := source.Pause(t.Context(), inbox.Pause{Name: "mail"})
+		require.NoError(t, err)
+
+		publisher := newHangingPublisher()
+		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
+		require.NoError(t, err)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			_ = forwarder.Run(ctx) // it reports the stuck publisher
+		}()
+
+		time.Sleep(10 * time.Minute) // the lease expires, and both rows are claimed again
+		cancel()
+		<-stopped
+		close(publisher.release)
+		require.Greater(t, source.claims.Load(), int32(1))
+
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			result, err := source.Cancel(ctx, "orders", "later")
+			assert.True(t, result.InTime)
+			return err
+		}))
+	})
 }

@@ -77,7 +77,7 @@ func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 
 		// [Store.Cancel] requires a row without attempts, but every claim counts one. A message that was never passed
 		// to the publisher must stay cancelable.
-		UndoUnusedFirstAttempt: true,
+		UndoUnusedAttempts: true,
 	})
 
 	return s

@@ -152,7 +152,7 @@ func (e *Engine) claim(ctx context.Context, limit, perKey int, speculative bool)
 			e.postponeReclaimedRow(row.Lease, earlier.deliveringSince)
 			blocked[key] = key != ""
 		case blocked[key]:
-			e.buffer(Release{Lease: row.Lease})
+			e.buffer(Release{Lease: row.Lease, Options: storage.ReleaseOptions{UndoAttempt: e.cfg.UndoUnusedAttempts}})
 		default:
 			e.track(row, start)
 			rows = append(rows, row)

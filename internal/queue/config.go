@@ -45,8 +45,9 @@ type Config struct {
 	// CostlyWrites is true if each write of results costs a commit. An idle engine then waits briefly for more results.
 	CostlyWrites bool
 
-	// UndoUnusedFirstAttempt undoes the attempt of a row's first claim, if the row is released undelivered.
-	UndoUnusedFirstAttempt bool
+	// UndoUnusedAttempts undoes the attempt of a row's first claim, if the row is released undelivered. It also undoes
+	// that of any claim that finds the row behind a stuck row of its key.
+	UndoUnusedAttempts bool
 }
 
 // Refill holds the thresholds that keep the workers supplied with rows.

@@ -60,7 +60,7 @@ func (e *Engine) release(row *Row, r Release) {
 	row.doNotDeliver = true
 
 	unusedFirstAttempt := row.Attempt == 1 && !row.wasTried()
-	r.Options.UndoAttempt = unusedFirstAttempt && e.cfg.UndoUnusedFirstAttempt
+	r.Options.UndoAttempt = unusedFirstAttempt && e.cfg.UndoUnusedAttempts
 	r.Lease = row.Lease
 	e.buffer(r)
 }
