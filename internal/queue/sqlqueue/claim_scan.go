@@ -330,8 +330,9 @@ func (c *unfilteredClaim) leaseOne(ctx context.Context, statement claimStatement
 
 	// The variant needs the planner settings only on a small table, so it may save their round trip. The statement
 	// before_claim_one measures the table. The previous settings are not restored, because only the claim uses this
-	// transaction.
-	if q.sql.hasBeforeClaimOne {
+	// transaction. While the table is known to be small, the usual settings apply, which pgx sends with the claim.
+	mayBeLarge := q.sql.hasBeforeClaimOne && !q.db.IsKnownSmall("before_claim_one")
+	if mayBeLarge {
 		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
 			return claimResult{}, err
 		}
