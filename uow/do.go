@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -193,10 +194,24 @@ func (t *ownTx) runAttempt(ctx context.Context, fn func(context.Context) error) 
 
 	inCallback = true
 	err := t.runCallback(callbackCtx, fn)
+	if err == nil {
+		t.offerCommitToHarness(callbackCtx)
+	}
 	inCallback = false
 
 	err = t.commitOrAbort(ctx, err)
 	return t.session().Explain(err)
+}
+
+// offerCommitToHarness lets package routertest simulate a crash just before the commit. Like Do's function, it may call
+// runtime.Goexit. A handler's transaction has another hook, and so saves the search of its context.
+func (t *ownTx) offerCommitToHarness(ctx context.Context) {
+	if t.handlerRequest != nil || t.options.readOnly {
+		return
+	}
+	if step := testhook.In[testhook.Step](ctx); step != nil {
+		step.BeforeCommit(ctx)
+	}
 }
 
 // acquireAndBegin begins the transaction. If ctx is a [connpool.Request], which marks a handler's transaction, it first

@@ -36,6 +36,9 @@ type Step interface {
 	Now() time.Time
 	// Refills reports that a throttled queue can start another message after d.
 	Refills(queue string, d time.Duration)
+	// BeforeCommit reports that a call of Do is about to commit the transaction of ctx, which is not
+	// the transaction of a handler. It calls runtime.Goexit to simulate a crash.
+	BeforeCommit(ctx context.Context)
 }
 
 // Handler describes the handler of a subscription. It is in the context of Subscribe, and its

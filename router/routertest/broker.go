@@ -25,8 +25,9 @@ type broker struct {
 }
 
 type publication struct {
-	topic string
-	msg   *message.Message
+	topic   string
+	msg     *message.Message
+	inInbox bool // the inbox delivers the message instead of the broker
 }
 
 // subscription connects one handler to a topic. Canceling ctx closes out.
@@ -100,17 +101,21 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		return errors.New("routertest: Publish got a nil message; pass message.NewMessage(id, payload)")
 	}
 
-	p.broker.mu.Lock()
-	defer p.broker.mu.Unlock()
-
 	for _, msg := range messages {
-		p.broker.log = append(p.broker.log, publication{topic: topic, msg: clone(msg)})
+		p.broker.record(publication{topic: topic, msg: clone(msg)})
 	}
 
 	return nil
 }
 
 func (publisher) Close() error { return nil }
+
+// record appends p to the log.
+func (b *broker) record(p publication) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.log = append(b.log, p)
+}
 
 // fetchNew returns the messages that were published since the last call, and advances b.fetchedCount. They stay in the
 // log, where [broker.published] reads them.

@@ -64,7 +64,7 @@ func (r *rehearsal) reportDropped() {
 
 func (r *rehearsal) reportTimeout() {
 	r.report(finding{
-		problem:   "the handler's timeout has expired, and can include both runs and the time in which Rehearse has read the tables",
+		problem:   "the handler's timeout has expired, and can include several runs and the time in which Rehearse has read the tables",
 		remedy:    "lengthen the timeout in this test, or list large tables in Exemptions.Tables, so that they are not read",
 		exemption: exemptionOf("Handlers", r.id.handler),
 	})
@@ -72,13 +72,6 @@ func (r *rehearsal) reportTimeout() {
 
 // reportFailedRetry reports a second run that has failed before its commit, which the first run had reached.
 func (r *rehearsal) reportFailedRetry(failure error) {
-	var changed []string
-	for _, t := range r.afterDefers.tables {
-		if r.afterDefers.differs(r.before, t) {
-			changed = append(changed, t.label)
-		}
-	}
-
 	f := finding{
 		problem: fmt.Sprintf("a retry fails, although the first run was about to commit: %q", failure.Error()),
 		remedy: "let the handler and its fakes accept a repeated call. " +
@@ -87,12 +80,22 @@ func (r *rehearsal) reportFailedRetry(failure error) {
 		exemption: exemptionOf("Handlers", r.id.handler),
 	}
 
-	if len(changed) > 0 {
+	if changed := r.tablesChangedOutside(r.latest); len(changed) > 0 {
 		f.problem += ". The first run has changed these tables outside its transaction: " + strings.Join(changed, ", ")
 		f.remedy = r.unlessDryRun(outsideWriteRemedy) + ". Also " + f.remedy
 	}
 
 	r.report(f)
+}
+
+// tablesChangedOutside returns the tables whose changes have outlasted the interruption i.
+func (r *rehearsal) tablesChangedOutside(i *interruption) (labels []string) {
+	for _, t := range i.afterDefers.tables {
+		if i.afterDefers.differs(r.before, t) {
+			labels = append(labels, t.label)
+		}
+	}
+	return labels
 }
 
 const outsideWriteRemedy = "write in transactional mode, through uow.Tx or uow.Ambient, or make the write idempotent"
@@ -105,18 +108,17 @@ func (r *rehearsal) unlessDryRun(remedy string) string {
 	return remedy
 }
 
-// compareRuns applies the rules to a delivery whose second run has committed.
-func (r *rehearsal) compareRuns() {
-	r.checkKey()
-	r.checkRepeatedWrites()
-	r.checkOmittedWrites()
-	r.checkOutbox()
-	r.checkDirectPublications()
+// compareRuns applies the rules to a commit that both runs have reached.
+func (r *rehearsal) compareRuns(i *interruption) {
+	r.checkRepeatedWrites(i)
+	r.checkOmittedWrites(i)
+	r.checkOutbox(i)
+	r.checkDirectPublications(i)
 }
 
 func (r *rehearsal) checkKey() {
-	first := r.first.key
-	second := r.second.key
+	first := r.final.first.key
+	second := r.final.second.key
 	if first.MessageID == second.MessageID && first.Tenant == second.Tenant && first.IdempotencyKey == second.IdempotencyKey {
 		return
 	}
@@ -130,17 +132,17 @@ func (r *rehearsal) checkKey() {
 
 // checkRepeatedWrites finds what the second run has committed outside its transaction. The first run may do that,
 // as a leased handler does when it stores its idempotency key before a remote call.
-func (r *rehearsal) checkRepeatedWrites() {
-	for _, t := range r.second.committed.tables {
-		earlier, wasRead := r.afterDefers.contents[t.quoted]
-		later := r.second.committed.contents[t.quoted]
+func (r *rehearsal) checkRepeatedWrites(i *interruption) {
+	for _, t := range i.second.committed.tables {
+		earlier, wasRead := i.afterDefers.contents[t.quoted]
+		later := i.second.committed.contents[t.quoted]
 		if !wasRead || earlier.stableSum == later.stableSum {
 			continue
 		}
 
 		// A middleware can undo its write in a deferred function, as with a lock's row. The second run has not reached
 		// that function yet, so the table then looks as it did at the same point of the first run.
-		if atCommit, ok := r.first.committed.contents[t.quoted]; ok && atCommit.stableSum == later.stableSum {
+		if atCommit, ok := i.first.committed.contents[t.quoted]; ok && atCommit.stableSum == later.stableSum {
 			continue
 		}
 
@@ -171,23 +173,23 @@ func changedColumns(t table, earlier, later contents) (names []string) {
 }
 
 // rolledBackTables returns the tables that the first run has changed in its transaction.
-func (r *rehearsal) rolledBackTables() (written []table) {
-	for _, t := range r.first.inside.tables {
+func (r *rehearsal) rolledBackTables(i *interruption) (written []table) {
+	for _, t := range i.first.inside.tables {
 		// At the level Repeatable Read, a transaction does not see what its run has committed on another connection.
 		// It then differs from the committed data without having written, so it must also differ from the start.
-		if r.first.inside.differs(r.first.committed, t) && r.first.inside.differs(r.before, t) {
+		if i.first.inside.differs(i.first.committed, t) && i.first.inside.differs(r.before, t) {
 			written = append(written, t)
 		}
 	}
 	return written
 }
 
-func (r *rehearsal) checkOmittedWrites() {
+func (r *rehearsal) checkOmittedWrites(i *interruption) {
 	// The second run's transaction was asked only for the tables that the first has written.
-	for _, t := range r.second.inside.tables {
-		_, wasRead := r.second.committed.contents[t.quoted]
-		writesNothing := wasRead && !r.second.inside.differs(r.second.committed, t)
-		if !writesNothing && !r.addsFewerRows(t) {
+	for _, t := range i.second.inside.tables {
+		_, wasRead := i.second.committed.contents[t.quoted]
+		writesNothing := wasRead && !i.second.inside.differs(i.second.committed, t)
+		if !writesNothing && !r.addsFewerRows(i, t) {
 			continue
 		}
 
@@ -200,59 +202,125 @@ func (r *rehearsal) checkOmittedWrites() {
 }
 
 // addsFewerRows reports whether the second run's transaction has added fewer rows to t than that of the first run.
-func (r *rehearsal) addsFewerRows(t table) bool {
+func (r *rehearsal) addsFewerRows(i *interruption, t table) bool {
 	// After a write outside the transaction, the runs start from different rows, and may rightly add different numbers.
-	if r.before.differs(r.first.committed, t) || r.before.differs(r.second.committed, t) {
+	if r.before.differs(i.first.committed, t) || r.before.differs(i.second.committed, t) {
 		return false
 	}
 
 	atStart := r.before.contents[t.quoted].rows
-	first := r.first.inside.contents[t.quoted].rows
-	second := r.second.inside.contents[t.quoted].rows
+	first := i.first.inside.contents[t.quoted].rows
+	second := i.second.inside.contents[t.quoted].rows
 	return first > atStart && second < first
 }
 
 // checkOutbox applies the rules for repeated and omitted writes to the outbox, by topic.
-func (r *rehearsal) checkOutbox() {
-	repeated := r.second.committed.outboxAddedTo(r.afterDefers)
+func (r *rehearsal) checkOutbox(i *interruption) {
+	repeated := i.second.committed.outboxAddedTo(i.afterDefers)
 	for _, topic := range slices.Sorted(maps.Keys(repeated)) {
 		r.reportTopic(topic,
 			fmt.Sprintf("a retry commits another outbox message for topic %q, outside the transaction", topic),
 			r.unlessDryRun("publish with the handler's context, or derive the message's ID from the delivered message"))
 	}
 
-	rolledBack := r.first.inside.outboxAddedTo(r.first.committed)
-	inserted := r.second.inside.outboxAddedTo(r.second.committed)
+	rolledBack := i.first.inside.outboxAddedTo(i.first.committed)
+	inserted := i.second.inside.outboxAddedTo(i.second.committed)
 	for _, topic := range slices.Sorted(maps.Keys(rolledBack)) {
 		if inserted[topic] < rolledBack[topic] {
-			r.reportTopic(topic,
-				fmt.Sprintf("a retry omits a message for topic %q, which was rolled back", topic),
-				"publish it in every run, even if the work is already done, and leave duplicates to the inbox")
+			problem := fmt.Sprintf("a retry omits a message for topic %q, which was rolled back", topic)
+			r.reportTopic(topic, problem, r.omittedMessageRemedy(i))
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(inserted)) {
+		if inserted[topic] > rolledBack[topic] {
+			problem := fmt.Sprintf("a retry adds a message for topic %q, which the interrupted run did not publish", topic)
+			r.reportTopic(topic, problem, r.addedMessageRemedy(i))
 		}
 	}
 }
 
+// omittedMessageRemedy and addedMessageRemedy name the state that has outlasted the interruption, and so has made the
+// retry decide differently. If no table has changed, that state is in memory or in another system.
+func (r *rehearsal) omittedMessageRemedy(i *interruption) string {
+	if changed := r.tablesChangedOutside(i); len(changed) > 0 {
+		return r.unlessDryRun(fmt.Sprintf("publish the message in the transaction that writes to %s, "+
+			"because the retry finds that work done. In a leased handler, do both in middleware.OnComplete or in one work.Do",
+			strings.Join(changed, ", ")))
+	}
+	return "move the state that decides on the message, such as a counter or a cache of handled IDs, " +
+		"from memory into the transaction, and leave duplicates to the inbox"
+}
+
+func (r *rehearsal) addedMessageRemedy(i *interruption) string {
+	if changed := r.tablesChangedOutside(i); len(changed) > 0 {
+		return r.unlessDryRun(fmt.Sprintf("write to %s in the transaction that publishes the message, "+
+			"because the retry takes that write for the work of another message. In a leased handler, do both in middleware.OnComplete",
+			strings.Join(changed, ", ")))
+	}
+	return "move the state that decides on the message, such as a counter, from memory into the transaction, " +
+		"because the retry also counts the interrupted run"
+}
+
+// checkSkippedDos finds each interrupted Do that no retry has reached again, although the message is now processed. A
+// retry may make the same writes with another Do, so it is enough that they have arrived by now.
+func (r *rehearsal) checkSkippedDos() {
+	for _, do := range r.dos {
+		if do.hasSecondRun {
+			continue
+		}
+
+		atEnd := r.readCommittedOrAbandon()
+		if r.phase == abandoned {
+			return
+		}
+
+		const remedy = `keep the state that says "already done" in the same transaction, or leave duplicates to the inbox. ` +
+			"Let a fake give a repeated call the same answer"
+
+		for _, t := range r.rolledBackTables(&do.interruption) {
+			if _, wasRead := atEnd.contents[t.quoted]; wasRead && !atEnd.differs(do.afterDefers, t) {
+				r.report(finding{
+					problem:   fmt.Sprintf("a retry omits the write to the table %s, which was rolled back in the work.Do at %s", t.label, do.site),
+					remedy:    remedy,
+					exemption: exemptionOf("Tables", t.label),
+				})
+			}
+		}
+
+		rolledBack := do.first.inside.outboxAddedTo(do.first.committed)
+		inserted := atEnd.outboxAddedTo(do.afterDefers)
+		for _, topic := range slices.Sorted(maps.Keys(rolledBack)) {
+			if inserted[topic] < rolledBack[topic] {
+				problem := fmt.Sprintf("a retry omits a message for topic %q, which was rolled back in the work.Do at %s", topic, do.site)
+				r.reportTopic(topic, problem, remedy)
+			}
+		}
+	}
+}
+
+const directPublicationRemedy = "publish through the outbox, with the handler's context"
+
 // checkDirectPublications checks the messages that have bypassed the outbox. The forwarder does not run during a
 // delivery, so the broker's log has no others.
-func (r *rehearsal) checkDirectPublications() {
-	const remedy = "publish through the outbox, with the handler's context"
-
+func (r *rehearsal) checkDirectPublications(i *interruption) {
 	log := r.h.broker.publications()
-	ofFirstRun := log[r.logStart:r.first.logEnd]
+	ofFirstRun := log[r.logStart:i.first.logEnd]
 
-	for _, p := range log[r.first.logEnd:r.second.logEnd] {
+	for _, p := range log[i.first.logEnd:i.second.logEnd] {
 		// A consumer's inbox skips a message that repeats an ID.
 		hasKnownID := p.msg.UUID != "" && slices.ContainsFunc(ofFirstRun, func(earlier publication) bool {
 			return earlier.topic == p.topic && earlier.msg.UUID == p.msg.UUID
 		})
 		if !hasKnownID {
-			r.reportTopic(p.topic, fmt.Sprintf("a retry publishes directly to topic %q, under a new ID", p.topic), remedy)
+			r.reportTopic(p.topic, fmt.Sprintf("a retry publishes directly to topic %q, under a new ID", p.topic), directPublicationRemedy)
 		}
 	}
+}
 
-	for _, p := range log[r.second.logEnd:] {
+func (r *rehearsal) checkPublicationsAfterCommit() {
+	for _, p := range r.h.broker.publications()[r.final.second.logEnd:] {
 		problem := fmt.Sprintf("it publishes directly to topic %q after the commit, so a crash loses that message", p.topic)
-		r.reportTopic(p.topic, problem, remedy)
+		r.reportTopic(p.topic, problem, directPublicationRemedy)
 	}
 }
 
@@ -278,7 +346,7 @@ func (r *rehearsal) reportTopic(topic, problem, remedy string) {
 const changedIDEvent = "middleware_changes_message_id"
 
 // lossEvents are the log events about a lost or repeated effect that only a delivery reveals. A passing test would hide
-// them in its log. docs/testing.md lists them too.
+// them in its log. docs/behavior/test-harness.md lists them too.
 var lossEvents = []string{
 	"context_lost",
 	"handler_error_swallowed",

@@ -101,7 +101,7 @@ func TestRehearsalNamesEachMistakeOnceAndAcceptsItsExemption(t *testing.T) {
 				s.handle(leasedMode, onlyOnce(func(m *message.Message) error { return s.publishToOutbox(m.Context(), m.UUID) }))
 			},
 			problem:   `a retry omits a message for topic "billed"`,
-			hint:      "already done, and leave duplicates to the inbox.\nIf this is intended, pass routertest.Exemptions{Topics:",
+			hint:      "from memory into the transaction, and leave duplicates to the inbox.\nIf this is intended, pass routertest.Exemptions{Topics:",
 			exemption: topic,
 		},
 		"separately committed output": {

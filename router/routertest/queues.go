@@ -60,6 +60,19 @@ func (qs *queues) named(name string) []*queue {
 	return slices.DeleteFunc(slices.Clone(qs.all), func(q *queue) bool { return q.name != name || q.ctx.Err() != nil })
 }
 
+// consumers returns the names of the inbox queues whose subscriptions have not ended.
+func (qs *queues) consumers() (names []string) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+
+	for _, q := range qs.all {
+		if q.name != outboxQueue && q.ctx.Err() == nil {
+			names = append(names, q.name)
+		}
+	}
+	return names
+}
+
 // claim publishes or delivers the queue's next due messages. It does nothing if the subscription has ended.
 func (q *queue) claim(ctx context.Context) error {
 	q.claiming.RLock()

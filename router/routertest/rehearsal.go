@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
-// This file runs one delivery twice:
+// This file interrupts a delivery just before its final commit, which marks the message as processed, and runs it again:
 //
 //  1. run passes the message to the application's middlewares, in a separate goroutine.
 //  2. atCommit records the first run, and returns an error that rolls back its transaction.
@@ -25,11 +25,14 @@ import (
 //     retry and fills no poison queue. It skips the code after a middleware's call of next. Deferred functions
 //     do run, unlike in a crash, and a named error result is then nil.
 //  4. run passes the message to the middlewares again. atCommit records the second run, and lets it commit.
+//
+// A leased handler can commit earlier, with Do. rehearsal_do.go replaces steps 2 and 4 for each such commit. "First run"
+// and "second run" always refer to one commit: the run that is interrupted there, and the next run that reaches it.
 
 // errInterrupted rolls back the first run. Only the library's inner stages receive it.
 var errInterrupted = errors.New("routertest: Rehearse has interrupted the commit")
 
-// rehearsal is one delivery that runs twice.
+// rehearsal is one delivery that is interrupted before each of its commits.
 type rehearsal struct {
 	h        *Harness
 	id       messageKey
@@ -44,31 +47,38 @@ type rehearsal struct {
 	// mu guards the fields below, because a middleware can call the next stage from other goroutines.
 	mu             sync.Mutex
 	phase          phase
-	msg            *message.Message // as the middlewares have last passed it on; nil if they have not in this phase
-	first, second  runRecord
-	afterDefers    snapshot // the committed data once the middlewares' deferred functions of the first run have run
-	secondErr      error    // the latest error of the inner stages in the second run, which a middleware may hide
-	hasSecondRun   bool     // second is set
-	endedGoroutine bool     // insideMiddlewares has called runtime.Goexit
+	final          interruption     // of the commit that marks the message as processed
+	dos            []*interruptedDo // in the order of their interruptions
+	latest         *interruption    // final, or that of the last element of dos; nil before the first interruption
+	msg            *message.Message // as the middlewares have last passed it on; nil if they have not since latest
+	retryErr       error            // the last error of the inner stages since latest, which a middleware may hide
+	endedGoroutine bool             // insideMiddlewares has called runtime.Goexit, and run has not noticed yet
 }
 
 // phase is the progress of a rehearsal.
 type phase int
 
 const (
-	inFirstRun phase = iota
-	rollingBack
-	inSecondRun
-	committed // the second run has committed; any further run is another part of a split message
-	abandoned // the runs cannot be compared, and the delivery continues as usual
+	inFirstRun  phase = iota // no run has reached the final commit
+	rollingBack              // the latest interruption has not reached insideMiddlewares yet
+	inSecondRun              // the final commit has been interrupted
+	committed                // the second run has committed; any further run is another part of a split message
+	abandoned                // the runs cannot be compared, and the delivery continues as usual
 )
+
+// interruption has the two runs that are compared at one commit.
+type interruption struct {
+	first, second runRecord
+	afterDefers   snapshot // the committed data once the deferred functions of the first run have run
+	hasSecondRun  bool     // second is set
+}
 
 // runRecord describes a run just before its commit.
 type runRecord struct {
-	key       inbox.Key
-	logEnd    int      // the length of the broker's log; for the first run, after its deferred functions
-	inside    snapshot // the data as the run's transaction sees it
-	committed snapshot // the data without the writes of that transaction
+	key       inbox.Key // only at the final commit
+	logEnd    int       // the length of the broker's log; for the first run, after its deferred functions
+	inside    snapshot  // the data as the run's transaction sees it
+	committed snapshot  // the data without the writes of that transaction
 }
 
 // run delivers msg through next, which is the application's middlewares and the inner stages.
@@ -94,15 +104,14 @@ func (r *rehearsal) run(msg *message.Message, next message.HandlerFunc) (produce
 	defer r.delivery.SetRehearsal(nil)
 	defer r.concludeOnPanic()
 
-	if returned := r.callInGoroutine(func() { produced, err = next(msg) }); !returned {
-		if !r.hasEndedGoroutine() {
+	for !r.callInGoroutine(func() { produced, err = next(msg) }) {
+		if !r.takeEndedGoroutine() {
 			runtime.Goexit() // the application has called it, for example through t.Fatal
 		}
 
 		r.recordDeferredEffects()
 		asDelivered.Restore(msg)
 		msg.SetContext(ctx)
-		produced, err = next(msg)
 	}
 
 	r.conclude(produced, err)
@@ -114,8 +123,8 @@ func (r *rehearsal) recordDeferredEffects() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.first.logEnd = len(r.h.broker.publications())
-	r.afterDefers = r.readCommittedOrAbandon()
+	r.latest.first.logEnd = len(r.h.broker.publications())
+	r.latest.afterDefers = r.readCommittedOrAbandon()
 }
 
 // readCommittedOrAbandon reads the committed data. If that fails, it fails the test and ends the rehearsal.
@@ -167,7 +176,7 @@ func (r *rehearsal) notePanic(value any) {
 	}
 }
 
-// obstacleToGoexit returns why runtime.Goexit would break a middleware on the call stack, or "".
+// obstacleToGoexit returns why runtime.Goexit would break a function on the call stack, or "".
 func obstacleToGoexit() string {
 	// A half-open breaker would wait for the result of its trial, and reject all messages indefinitely.
 	if introspect.InCircuitBreaker() {
@@ -175,7 +184,7 @@ func obstacleToGoexit() string {
 	}
 
 	if !introspect.InRehearsal() {
-		return "one of them waits for the handler in another goroutine"
+		return "its caller waits for it in another goroutine"
 	}
 
 	return ""
@@ -185,10 +194,21 @@ func obstacleToGoexit() string {
 func (r *rehearsal) insideMiddlewares(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	r.mu.Lock()
 	r.msg = msg
+	for _, do := range r.dos {
+		do.reachedInRun = false
+	}
 	r.mu.Unlock()
 
-	produced, err := next(msg)
+	// The interruption of a Do ends the handler's goroutine. The middlewares need another, because they may be an
+	// obstacle to that.
+	var produced []*message.Message
+	var err error
+	returned := r.callInGoroutine(func() { produced, err = next(msg) })
+
 	if interrupted := r.endRun(err); !interrupted {
+		if !returned {
+			runtime.Goexit() // the application has called it, for example through t.Fatal
+		}
 		return produced, err
 	}
 
@@ -207,34 +227,42 @@ func (r *rehearsal) insideMiddlewares(msg *message.Message, next message.Handler
 	return nil, nil
 }
 
-func (r *rehearsal) hasEndedGoroutine() bool {
+// takeEndedGoroutine returns endedGoroutine, and resets it for the next run.
+func (r *rehearsal) takeEndedGoroutine() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.endedGoroutine
+
+	ended := r.endedGoroutine
+	r.endedGoroutine = false
+	return ended
 }
 
-// endRun advances the phase after the inner stages have returned err. It reports whether atCommit has interrupted them.
+// endRun advances the phase after the inner stages have ended with err. It reports whether they were interrupted.
 func (r *rehearsal) endRun(err error) (interrupted bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.phase == inSecondRun {
-		r.secondErr = err
-		if r.hasSecondRun && err == nil {
+	if r.phase != rollingBack {
+		r.retryErr = err
+		if r.phase == inSecondRun && r.final.hasSecondRun && err == nil {
 			r.phase = committed
 		}
-	}
-	if r.phase != rollingBack {
 		return false
 	}
 
-	r.phase = inSecondRun
+	r.phase = inFirstRun
+	if r.latest == &r.final {
+		r.phase = inSecondRun
+	}
 	r.msg = nil
-	r.hasSecondRun = false
+	r.retryErr = nil
 
 	// The transaction has ended, so none of its locks can block this read.
-	r.first.committed = r.readCommittedOrAbandon()
-	r.afterDefers = r.first.committed // stays if only the handler runs again
+	r.latest.first.committed = r.readCommittedOrAbandon()
+
+	// These values stay if only the handler runs again.
+	r.latest.afterDefers = r.latest.first.committed
+	r.latest.first.logEnd = len(r.h.broker.publications())
 
 	return true
 }
@@ -244,63 +272,73 @@ func (r *rehearsal) atCommit(ctx context.Context, key inbox.Key) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	// A canceled or nacked run is about to fail, and the rehearsal must not hide that.
-	if r.msg == nil || ctx.Err() != nil || isClosed(r.msg.Nacked()) {
-		return nil
-	}
-	if r.overlaps.Load() {
+	if !r.mayInterrupt(ctx) {
 		return nil
 	}
 
-	var interruption error
 	switch r.phase {
 	case inFirstRun:
-		interruption = r.interruptFirstRun(ctx, key)
+		r.final.first.key = key
+		r.interruptFirstRun(ctx, &r.final)
 	case inSecondRun:
-		r.recordSecondRun(ctx, key)
+		r.final.second.key = key
+		r.recordSecondRun(ctx, &r.final)
 	case rollingBack, committed, abandoned:
 		return nil
 	}
 
-	// The deadline has passed during the reads, which may therefore be incomplete.
+	r.abandonIfTimedOut(ctx)
+	if r.phase == rollingBack {
+		return errInterrupted
+	}
+	return nil
+}
+
+// mayInterrupt reports whether the commit of ctx can be rehearsed. A canceled or nacked run is about to fail, and the
+// rehearsal must not hide that.
+func (r *rehearsal) mayInterrupt(ctx context.Context) bool {
+	return r.msg != nil && ctx.Err() == nil && !isClosed(r.msg.Nacked()) && !r.overlaps.Load()
+}
+
+// abandonIfTimedOut ends the rehearsal if the deadline has passed during its reads, which may therefore be incomplete.
+func (r *rehearsal) abandonIfTimedOut(ctx context.Context) {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		r.reportTimeout()
 		r.phase = abandoned
-		return nil
 	}
-
-	return interruption
 }
 
-// interruptFirstRun records the first run, and returns errInterrupted unless the transaction is unusable.
-func (r *rehearsal) interruptFirstRun(ctx context.Context, key inbox.Key) error {
+// interruptFirstRun records the first run in i, and begins the phase rollingBack unless the transaction is unusable.
+func (r *rehearsal) interruptFirstRun(ctx context.Context, i *interruption) {
 	inside, err := r.h.readInTransaction(ctx, r.before.tables, r.before.outboxStart)
 	if err != nil {
 		r.abandonUnusable(err)
-		return nil
+		return
 	}
 
-	r.first = runRecord{key: key, logEnd: len(r.h.broker.publications()), inside: inside}
+	i.first.inside = inside
+	r.latest = i
 	r.phase = rollingBack
-	return errInterrupted
 }
 
-// recordSecondRun records the second run. It is called again if a conflict repeats that run.
-func (r *rehearsal) recordSecondRun(ctx context.Context, key inbox.Key) {
+// recordSecondRun records the second run in i. It is called again if a conflict repeats the final commit.
+func (r *rehearsal) recordSecondRun(ctx context.Context, i *interruption) {
 	outside := r.readCommittedOrAbandon()
 	if r.phase == abandoned {
 		return
 	}
 
 	// The handler's timeout is running, so read only the tables in which a write can be missing.
-	inside, err := r.h.readInTransaction(ctx, r.rolledBackTables(), r.before.outboxStart)
+	inside, err := r.h.readInTransaction(ctx, r.rolledBackTables(i), r.before.outboxStart)
 	if err != nil {
 		r.abandonUnusable(err)
 		return
 	}
 
-	r.second = runRecord{key: key, logEnd: len(r.h.broker.publications()), inside: inside, committed: outside}
-	r.hasSecondRun = true
+	i.second.logEnd = len(r.h.broker.publications())
+	i.second.inside = inside
+	i.second.committed = outside
+	i.hasSecondRun = true
 }
 
 // abandonUnusable ends the rehearsal of a run whose transaction cannot be read. The handler has ended that transaction,
@@ -315,23 +353,37 @@ func (r *rehearsal) conclude(produced []*message.Message, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	failure := cmp.Or(r.secondErr, err)
+	if r.overlaps.Load() {
+		r.noteOverlap()
+		return
+	}
+	if r.latest == nil || r.phase == abandoned {
+		return
+	}
+
+	// A Do has committed even if the run has failed later.
+	r.compareRunsAtDos()
+
+	failure := cmp.Or(r.retryErr, err)
 
 	switch {
-	case r.overlaps.Load():
-		r.noteOverlap()
 	case r.phase == committed:
-		r.compareRuns()
+		r.checkSkippedDos()
+		r.checkKey()
+		r.compareRuns(&r.final)
+		r.checkPublicationsAfterCommit()
 		if err == nil {
 			r.checkReturnedMessages(produced)
 		}
-	case r.phase != inSecondRun || r.h.ctx.Err() != nil:
-		// There was no commit to interrupt, the rehearsal was abandoned, or the test has ended.
+	case r.h.ctx.Err() != nil:
+		// The test has ended.
+	case r.phase == inFirstRun && r.latest.hasSecondRun:
+		// The retry has got as far as the interrupted run, so a later failure is the handler's own.
 	case r.msg == nil && failure == nil:
 		r.reportDropped()
 	case errors.Is(failure, context.DeadlineExceeded):
 		r.reportTimeout()
-	case r.hasSecondRun:
+	case r.final.hasSecondRun:
 		// The commit itself has failed, as for a deferred constraint. The first run's commit was never tried.
 		r.noteSkipped("its commit has failed")
 	case failure == nil || errors.Is(failure, delivery.ErrPaused):

@@ -88,6 +88,8 @@ type Harness struct {
 	clock         *clock
 	deadBeforeNew map[int64]bool // the row numbers of the messages that were dead before New
 
+	inboxPublishers []inboxPublisher // those of the configuration
+
 	callMu      sync.Mutex        // held during a method call; guards the fields below
 	runReturned chan struct{}     // nil before the router starts; closed when Run has returned
 	runErr      error             // the result of Run; set before runReturned is closed
@@ -108,7 +110,8 @@ type Harness struct {
 // Immediate retries run without delay. Delayed retries wait for [Harness.Advance]. A nacked message
 // is redelivered immediately, up to 25 deliveries in total, and then waits for Advance too.
 //
-// Deliver fails the test if topic has no handler.
+// If no handler of topic uses [Harness.Subscriber], Deliver stores the messages with the
+// configuration's publisher from [inboxstore.NewPublisher]. It fails the test if topic has no handler.
 //
 // Handlers of one topic run in the order of their names. A batch handler gets batches of up to
 // MaxMessages, without the Wait; retries and accepted messages form batches of one. With
@@ -124,7 +127,8 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 
 	return h.runCall(func() error {
 		subscribers := h.broker.subscriptionsTo(topic)
-		if len(subscribers) == 0 {
+		toInbox := h.inboxPublisherOf(topic)
+		if len(subscribers) == 0 && toInbox == nil {
 			return fmt.Errorf("no handler subscribes to topic %q; add a handler to Router with Harness.Subscriber, or use one of the topics %q",
 				topic, h.broker.topics())
 		}
@@ -135,7 +139,11 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 		}
 
 		for _, msg := range messages {
-			h.enqueue(topic, clone(msg))
+			if len(subscribers) > 0 {
+				h.enqueue(topic, clone(msg))
+			} else {
+				h.deliverThroughInbox(toInbox, topic, msg)
+			}
 		}
 
 		return h.runUntilIdle()

@@ -213,7 +213,9 @@ func (h *Harness) claimDue() (ran bool, err error) {
 // publication. Messages that its handlers publish are left for the next round of runUntilIdle.
 func (h *Harness) deliverBacklog() (ran bool, err error) {
 	for _, p := range h.broker.fetchNew() {
-		h.enqueue(p.topic, withElapsedDelay(p.msg))
+		if !p.inInbox {
+			h.enqueue(p.topic, withElapsedDelay(p.msg))
+		}
 	}
 
 	for {

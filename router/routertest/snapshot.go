@@ -15,7 +15,7 @@ import (
 
 // This file reads the application's tables and the outbox for a rehearsal.
 
-// maxComparedRows is the size above which a table is skipped. A rehearsal reads each table up to six times.
+// maxComparedRows is the size above which a table is skipped. A rehearsal reads each table up to six times per commit.
 const maxComparedRows = 50_000
 
 // snapshot describes the data at one moment, as one connection sees it.
@@ -77,8 +77,13 @@ func (h *Harness) readCommitted(outboxStart int64) (snapshot, error) {
 	return h.readSnapshot(h.queryCommitted, h.rehearser.exempt.removeExempt(tables), outboxStart)
 }
 
-// readInTransaction reads the tables and the outbox in the transaction of ctx.
+// readInTransaction reads the tables and the outbox in the transaction of ctx. It reads nothing if that transaction
+// belongs to another unit of work, which can be on another database.
 func (h *Harness) readInTransaction(ctx context.Context, tables []table, outboxStart int64) (snapshot, error) {
+	if _, err := h.Work.Conn(ctx); errors.Is(err, uow.ErrNoTransaction) {
+		return snapshot{}, nil
+	}
+
 	// Some drivers close the connection if the handler's timeout cancels a query.
 	ctx = context.WithoutCancel(ctx)
 

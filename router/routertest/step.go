@@ -21,6 +21,7 @@ import (
 type step struct {
 	name        string // describes the step in the error after a timeout
 	clock       *clock
+	rehearser   *rehearser
 	batchClosed <-chan struct{} // closed when no more messages will join this step's batch
 	batched     chan struct{}   // receives when the message is queued for a batch handler
 	holds       chan hold       // receives when the router begins to hold the message
@@ -78,6 +79,7 @@ func (h *Harness) startStep(
 	s := &step{
 		name:        name,
 		clock:       h.clock,
+		rehearser:   &h.rehearser,
 		batchClosed: batchClosed,
 		batched:     make(chan struct{}, 1),
 		holds:       make(chan hold, 1),
@@ -206,6 +208,13 @@ func (s *step) Batched() <-chan struct{} {
 	default:
 	}
 	return s.batchClosed
+}
+
+// BeforeCommit lets a rehearsal interrupt a leased handler's call of Do. It implements testhook.Step.
+func (s *step) BeforeCommit(ctx context.Context) {
+	if r := s.rehearser.rehearsalOf(delivery.FromContext(ctx)); r != nil {
+		r.beforeDoCommits(ctx)
+	}
 }
 
 // handlerStacks returns the stacks of the goroutines that are handling messages.
