@@ -53,6 +53,7 @@ func TestA25_NotReadyWhileEveryClaimFails(t *testing.T) {
 
 			testutil.Eventually(t, "a failed readiness check", func() bool { return r.Ready(ctx) != nil }, testutil.Within(time.Minute))
 			require.ErrorContains(t, r.Ready(ctx), "claims of "+queue+" have failed")
+			require.Equal(t, "the database is unavailable\n", getHealth(r, readyWithoutBroker).Body.String())
 			require.NoError(t, r.Live())
 
 			_, err = db.ExecContext(ctx, "DROP TRIGGER broken")

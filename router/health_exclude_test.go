@@ -15,9 +15,9 @@ import (
 const readyWithoutBroker = "/readyz?exclude=broker"
 
 // getHealth returns the response of the router's health handler.
-func getHealth(b *bench, target string) *httptest.ResponseRecorder {
+func getHealth(r interface{ HealthHandler() http.Handler }, target string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
-	b.HealthHandler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
+	r.HealthHandler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
 	return w
 }
 
