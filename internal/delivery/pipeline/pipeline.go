@@ -78,7 +78,8 @@ type Stages struct {
 type Application struct {
 	// HasNoMiddlewares is set if the application is known to have no middlewares.
 	HasNoMiddlewares bool
-	// HasJoiner is set if they run while the subscriber's transaction holds a connection, which may be the only one.
+	// HasJoiner is set if its middlewares run while the subscriber's transaction holds a connection, which may be the
+	// only one.
 	HasJoiner bool
 	// HasCustomID is set if a function of the application provides the message ID.
 	HasCustomID bool

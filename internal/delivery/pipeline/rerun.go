@@ -76,6 +76,7 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 	if r.failedRuns == 1 {
 		r.firstErr = err
 	}
+
 	requested := d.TakeRerun()
 
 	// Transient is false if the application's code has returned ErrNacked as its own error, which is an ordinary
