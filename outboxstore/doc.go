@@ -70,9 +70,8 @@ package outboxstore
 // store.go connects the components of the SQL store. Each component's files start with its name:
 //
 //   - dedup appends messages. Applications reach it through publisher.go.
-//   - queue claims rows, and renews and ends their leases.
-//   - retries records rejections.
-//   - ordering records where claims resume, and wakes the forwarders.
+//   - queue has the public methods for claims and leases. Package internal/queue/sqlqueue implements them.
+//   - ordering tells that queue about new rows.
 //   - retention purges rows.
 //   - operator lists, finds and changes messages without a lease.
 //
@@ -80,4 +79,6 @@ package outboxstore
 // and encode a message.
 //
 // The forwarder runs the engine of package internal/queue. Start at forwarder_session.go, which gives that engine the
-// outbox as its source and the broker as its destination. The inbox's queues use the same store; see store_scope.go.
+// outbox as its source and the broker as its destination.
+//
+// The inbox appends its accepted messages with this package's code; see dedup_inbox.go.

@@ -60,6 +60,10 @@ func (e *LeaseLostError) Unwrap() error { return ErrLeaseLost }
 
 // publicLeaseError converts a [*queue.LostLeasesError] to a [*LeaseLostError]. It returns any other error unchanged.
 func publicLeaseError(err error) error {
+	if err == nil { // lost would be allocated in vain
+		return nil
+	}
+
 	var lost *queue.LostLeasesError
 	if !errors.As(err, &lost) {
 		return err

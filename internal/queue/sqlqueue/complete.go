@@ -21,14 +21,14 @@ const maxAutocommitRows = 8
 // Without a transaction, the library cannot apply its planner settings. PostgreSQL may then cache a table scan while
 // the table is small, and keep using it when the table is large. There are therefore two statements, one for small
 // tables and one for large tables. Each checks the table's size, and updates no row if the size is wrong. That is a
-// miss: a transaction completes the rows instead, and the store switches to the other statement.
+// miss: a transaction completes the rows instead, and the queue switches to the other statement.
 //
 // A miss of the statement for large tables leaves a problem. PostgreSQL may just have planned that statement for a
 // small table, and would reuse the plan when the table has grown. Plans are cached by the statement's text, so the
-// store appends a label, a random SQL comment. It draws a new label whenever it switches to this statement, and thus
+// queue appends a label, a random SQL comment. It draws a new label whenever it switches to this statement, and thus
 // gets a new plan.
 //
-// Each label costs a prepared statement. The store therefore waits before it uses a new label, and the wait doubles
+// Each label costs a prepared statement. The queue therefore waits before it uses a new label, and the wait doubles
 // with each miss of the statement for large tables. Transactions complete the rows meanwhile.
 type autocommitChooser struct {
 	mu        sync.Mutex
