@@ -85,37 +85,53 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		sentByCall knownid.Sent // for the messages that belong to no handler run or transaction
 	)
 	for _, msg := range messages {
-		envelopes := envelopesFor(consumers, topic, msg)
-
-		results, err := p.accept(msg.Context(), envelopes)
+		err := p.publish(envelopesFor(consumers, topic, msg), &sentByCall)
 		if err != nil && !errors.Is(err, outboxstore.ErrConflict) {
 			return err
 		}
-
-		sent := cmp.Or(output.SentBy(msg.Context(), p.store.UnitOfWork()), &sentByCall)
-		repeatErr := p.rejectChangedRepeat(sent, envelopes, results)
-		conflict = cmp.Or(conflict, err, repeatErr) // the later messages are still stored
+		conflict = cmp.Or(conflict, err) // the later messages are still stored
 	}
 
 	return conflict
+}
+
+// publish stores the envelopes of one message. sentByCall records that message if no handler run or transaction does.
+func (p publisher) publish(envelopes []Envelope, sentByCall *knownid.Sent) error {
+	ctx := envelopes[0].Message.Context()
+
+	results, err := p.accept(ctx, envelopes)
+	if err != nil && !errors.Is(err, outboxstore.ErrConflict) {
+		return err
+	}
+
+	sent := cmp.Or(output.SentBy(ctx, p.store.UnitOfWork()), sentByCall)
+	repeatErr := p.rejectChangedRepeat(sent, envelopes, results)
+	return cmp.Or(err, repeatErr)
+}
+
+// PublishEnvelope is like Publish for one consumer. Package jobs calls it, which saves attaching the envelope's fields
+// to the message.
+func (p publisher) PublishEnvelope(e Envelope) error {
+	return p.publish([]Envelope{e}, new(knownid.Sent))
+}
+
+// CheckEnvelope returns the error with which PublishEnvelope would reject e before it reads the inbox. Package jobs
+// calls it for an envelope that it publishes later.
+func (p publisher) CheckEnvelope(e Envelope) error {
+	ctx := e.Message.Context()
+	envelopes := []Envelope{e}
+	if err := rejectOwnMessages(ctx, envelopes); err != nil {
+		return err
+	}
+
+	_, err := queueEnvelopes(ctx, p.store.components().queue, envelopes)
+	return err
 }
 
 // AcceptsFor reports whether the publisher stores the messages of topic for a consumer of the inbox that uses work.
 // Package router uses it to reject a message that a handler sends to itself through the outbox.
 func (p publisher) AcceptsFor(work *uow.UnitOfWork, topic, consumer string) bool {
 	return p.store.UnitOfWork() == work && slices.Contains(p.consumersOf(topic), consumer)
-}
-
-// CheckPublish returns the error with which Publish would reject msg before it reads the inbox. Package jobs calls it
-// for a message that it publishes later.
-func (p publisher) CheckPublish(topic string, msg *message.Message) error {
-	envelopes := envelopesFor(p.consumersOf(topic), topic, msg)
-	if err := rejectOwnMessages(msg.Context(), envelopes); err != nil {
-		return err
-	}
-
-	_, err := queueEnvelopes(msg.Context(), p.store.components().queue, envelopes)
-	return err
 }
 
 func (p publisher) consumersOf(topic string) []string {

@@ -25,13 +25,14 @@ type Job[T any] struct {
 	store     router.Inbox
 	publisher inboxPublisher
 	logger    watermill.LoggerAdapter
-	err       error // why no job can be stored
+	err       error // the invalid setting that also fails the router's startup
 }
 
-// inboxPublisher is the result of [inboxstore.NewPublisher]. Its topics are the names of consumers.
+// inboxPublisher is the result of [inboxstore.NewPublisher]. Unlike Accept, it also rejects an ID that one transaction
+// repeats with other options, which a caller of Send could not notice.
 type inboxPublisher interface {
-	message.Publisher
-	CheckPublish(topic string, msg *message.Message) error
+	PublishEnvelope(e inboxstore.Envelope) error
+	CheckEnvelope(e inboxstore.Envelope) error
 }
 
 // canceler is implemented by both inbox stores.
@@ -115,15 +116,16 @@ func (j *Job[T]) Send(ctx context.Context, payload T, opts Options) error {
 		return err
 	}
 
-	msg, err := opts.newMessage(ctx, payload)
+	encoded, err := opts.newEnvelope(ctx, payload)
 	if err != nil {
 		return err
 	}
+	e := inboxstore.Envelope{Consumer: j.consumer, Envelope: encoded}
 
 	if j.awaitsCompletion(ctx) {
-		return j.sendOnComplete(ctx, msg)
+		return j.sendOnComplete(ctx, e)
 	}
-	return j.publisher.Publish(j.consumer, msg)
+	return j.publisher.PublishEnvelope(e)
 }
 
 // Cancel cancels the job with the given ID, unless it has started. The result reports whether it was in time. Cancel

@@ -32,11 +32,11 @@ type Options struct {
 	Metadata message.Metadata
 }
 
-// newMessage returns a message with the JSON of payload, and with the options attached for a store's publisher.
-func (o Options) newMessage(ctx context.Context, payload any) (*message.Message, error) {
+// newEnvelope returns an envelope without a topic, whose message has ctx and the JSON of payload.
+func (o Options) newEnvelope(ctx context.Context, payload any) (outboxstore.Envelope, error) {
 	body, err := json.Marshal(payload)
 	if err != nil {
-		return nil, fmt.Errorf("jobs: encode the payload: %w", err)
+		return outboxstore.Envelope{}, fmt.Errorf("jobs: encode the payload: %w", err)
 	}
 
 	id := o.ID
@@ -46,9 +46,7 @@ func (o Options) newMessage(ctx context.Context, payload any) (*message.Message,
 
 	e := outboxstore.Envelope{Message: message.NewMessageWithContext(ctx, id, body), ContentType: "application/json"}
 	o.applyTo(&e)
-	outboxstore.SetDetails(e.Message, e)
-
-	return e.Message, nil
+	return e, nil
 }
 
 // applyTo copies all options except ID to e.
@@ -63,11 +61,13 @@ func (o Options) applyTo(e *outboxstore.Envelope) {
 // Publish encodes event as JSON, and publishes it to topic with ctx. The rules of [outboxstore.Store.Publisher] apply,
 // so the event commits with the transaction or the leased handler of ctx.
 func Publish(ctx context.Context, outbox *outboxstore.Store, topic string, event any, opts Options) error {
-	msg, err := opts.newMessage(ctx, event)
+	e, err := opts.newEnvelope(ctx, event)
 	if err != nil {
 		return err
 	}
-	return outbox.Publisher().Publish(topic, msg)
+
+	outboxstore.SetDetails(e.Message, e)
+	return outbox.Publisher().Publish(topic, e.Message)
 }
 
 // Handler returns a handler that decodes each message's JSON payload, and passes it to handle. Use it for a broker's

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"hash/maphash"
 
-	"github.com/ThreeDotsLabs/watermill/message"
-
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -26,20 +24,19 @@ func (j *Job[T]) awaitsCompletion(ctx context.Context) bool {
 	return run.Mode == delivery.InLease && run.Work == work && !sqlrun.InTransaction(ctx, work)
 }
 
-// sendOnComplete stores msg when the leased handler of ctx has succeeded.
-func (j *Job[T]) sendOnComplete(ctx context.Context, msg *message.Message) error {
+// sendOnComplete stores e when the leased handler of ctx has succeeded.
+func (j *Job[T]) sendOnComplete(ctx context.Context, e inboxstore.Envelope) error {
 	// An error at the commit would repeat the handler's remote call, and the handler could not react to it.
-	if err := j.publisher.CheckPublish(j.consumer, msg); err != nil {
+	if err := j.publisher.CheckEnvelope(e); err != nil {
 		return err
 	}
 
 	// The message gets another context below, which lacks a delay of Watermill's delay package.
-	delayed := output.WithDelayInMetadata(msg)
-	outboxstore.SetDetails(delayed, outboxstore.FromMessage(j.consumer, msg))
+	e.Message = output.WithDelayInMetadata(e.Message)
 
 	err := middleware.OnComplete(ctx, func(ctx context.Context) error {
-		delayed.SetContext(output.WithoutDelay(ctx))
-		return j.publisher.Publish(j.consumer, delayed)
+		e.Message.SetContext(output.WithoutDelay(ctx))
+		return j.publisher.PublishEnvelope(e)
 	})
 	if err != nil {
 		return err
@@ -47,7 +44,7 @@ func (j *Job[T]) sendOnComplete(ctx context.Context, msg *message.Message) error
 
 	if sent := delivery.SentByRun(ctx); sent != nil {
 		const anyDetails, replace = 1, false // rejectUnstored reads only the ID
-		sent.Add(j.unstoredID(msg.UUID), anyDetails, replace)
+		sent.Add(j.unstoredID(e.Message.UUID), anyDetails, replace)
 	}
 	return nil
 }

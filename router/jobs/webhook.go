@@ -15,7 +15,8 @@ import (
 // which must include the event's ID. It can be called more than once per request, so it must be pure. The response is
 // 400 if the ID is empty, or if the body is not the JSON of a T.
 //
-// Like [http.Handle], Webhook panics if an argument is nil. It also panics if j is nil or cannot store jobs.
+// Like [http.Handle], Webhook panics if an argument is nil. It also panics if j is nil, or with the error of an invalid
+// setting.
 func (j *Job[T]) Webhook(verify func(r *http.Request, body []byte) error, describe func(r *http.Request, event T) Options) http.Handler {
 	if err := j.check(); err != nil {
 		panic(err)
