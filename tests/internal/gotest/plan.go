@@ -51,6 +51,7 @@ var (
 	// releaseTests lists the tests that restart or reconfigure servers of their own, as the fault runner does, and the
 	// cells of the table of scenarios that .ci/run omits.
 	releaseTests = map[string][]string{
+		"examples/billing":   {"TestKilledReplicasChargeEachInvoiceOnce"},
 		"tests/e2e/health":   {"TestA25_ReadinessAcrossRestarts"},
 		"tests/e2e/paths":    {"TestAllScenarios"},
 		"tests/e2e/postgres": {"TestA19_C6_FailoverToAStandby"},
