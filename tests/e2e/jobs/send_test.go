@@ -180,6 +180,26 @@ func TestA15_B2_FailedLeasedRunSendsNoJob(t *testing.T) {
 	})
 }
 
+func TestA15_B14_ConflictOfALeasedHandlersJobRunsNoDeadHook(t *testing.T) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
+		s.config.OnDead = func(context.Context, inbox.Dead) error {
+			t.Error("the dead hook has compensated for a handler that succeeded")
+			return nil
+		}
+		h := s.newHarness()
+		ship := jobs.Add(h.Router, "ship", s.ship, jobs.Config{})
+		require.NoError(t, send(s, ship, order{ID: "a"}, jobs.Options{ID: "1"}))
+
+		err := runLeased(s, h, func(ctx context.Context, _ *jobs.Job[order]) error {
+			return ship.Send(ctx, order{ID: "changed"}, jobs.Options{ID: "1"})
+		})
+
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
+		require.Len(t, h.Dead(), 1)
+		require.Equal(t, []string{"a"}, s.shipped())
+	})
+}
+
 // The store cannot find a job that waits for the handler's success, so the job would run although it was canceled.
 func TestA15_F3_LeasedHandlerCannotCancelItsUnstoredJob(t *testing.T) {
 	for name, inTransaction := range map[string]bool{"directly": false, "in a transaction": true} {
