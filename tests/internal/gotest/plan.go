@@ -70,7 +70,7 @@ var (
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
 	// The race detector makes them three to four times as expensive, and other packages run the same library code with it.
-	raceBeforeRelease = []string{"cmd/watermill-inbox", "console", "tests/e2e/lifecycle", "tests/e2e/retries", "tests/e2e/throttle", "tests/storetest", "uow/wmsqlv4"}
+	raceBeforeRelease = []string{"cmd/watermill-inbox", "console", "tests/e2e/jobs", "tests/e2e/lifecycle", "tests/e2e/retries", "tests/e2e/throttle", "tests/storetest", "uow/wmsqlv4"}
 )
 
 // otherDrivers matches the direct subtests that run on pgx instead of lib/pq.
