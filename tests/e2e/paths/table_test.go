@@ -34,7 +34,7 @@ var (
 		contentScenarios, duplicateScenarios, failureScenarios, interruptionScenarios,
 		runScenarios, deadScenarios, operatorScenarios, orderScenarios, cqrsScenarios,
 		guardScenarios, databaseScenarios, messageScenarios, refundScenarios, middlewareScenarios,
-		originScenarios, goChannelScenarios, conflictScenarios, completeScenarios,
+		originScenarios, goChannelScenarios, conflictScenarios, completeScenarios, jobScenarios,
 	)
 )
 
