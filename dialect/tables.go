@@ -5,7 +5,7 @@ package dialect
 // them. A test compares the lists with the SQL files and prints the correct lists if they differ.
 //
 // To add a column to the inbox row that is filled from the message, such as idempotency_key, update
-// the following places. For the migration, see ARCHITECTURE.md.
+// the following places. For the migration, see CONTRIBUTING.md.
 //
 //  1. recordFinalKey (middleware/inbox.go) reads the message into an inbox.Key. An accepted message arrives as
 //     an outboxstore.Envelope instead. When the inbox delivers a message itself, the Key is built in

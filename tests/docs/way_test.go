@@ -15,23 +15,44 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every step of the message flow is in the figure, and names a file and its functions or types.
+// The message flow lists every stage of the pipeline. Each step names a file and its functions or types.
 func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
 	require.NoError(t, err)
-	_, way, found := strings.Cut(string(text), "## Message flow\n")
+	_, way, found := strings.Cut(string(text), "\n### A success\n")
 	require.True(t, found)
 
-	way, _, _ = strings.Cut(way, "\n## ")
+	way, _, _ = strings.Cut(way, "\n#")
 
-	figure := regexp.MustCompile("(?s)```text\n.*?```").FindString(way)
 	steps := regexp.MustCompile(`(?m)^\| (\d+) \|.*$`).FindAllStringSubmatch(way, -1)
 	require.Greater(t, len(steps), 10)
-
 	for _, step := range steps {
-		assert.Regexp(t, `\b`+step[1]+` \w`, figure, "the figure lacks a step of the listing")
 		assert.NotEmpty(t, places(".", step[0]), "step %s names no file and function", step[1])
 	}
+
+	stages := pipelineStages(t)
+	require.Greater(t, len(stages), 10)
+	for _, stage := range stages {
+		assert.True(t, strings.Contains(way, "`"+stage+"`"), "the message flow lacks the stage %s", stage)
+	}
+}
+
+// pipelineStages returns the names of the stages that the pipeline's methods Outer and Inner pass to withoutNil.
+func pipelineStages(t *testing.T) (names []string) {
+	text, err := os.ReadFile(filepath.Join(root, "internal/delivery/pipeline/pipeline.go"))
+	require.NoError(t, err)
+
+	lists := regexp.MustCompile(`(?s)(?:return|=|,) withoutNil\((.*?)\)(?:\.\.\.\))?\n`).FindAllStringSubmatch(string(text), -1)
+	name := regexp.MustCompile(`^\s*(?:s\.)?(\w+)`)
+	for _, list := range lists {
+		for argument := range strings.SplitSeq(list[1], ",") {
+			if m := name.FindStringSubmatch(argument); m != nil {
+				names = append(names, m[1])
+			}
+		}
+	}
+
+	return names
 }
 
 // Every name in the figure has a link to its file, which TestLinkedNamesAreDeclared checks.
