@@ -102,12 +102,13 @@ func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	require.Greater(t, proved, 300)
 }
 
-// The README's Go snippets are excerpts of examples/quickstart, so they compile.
+// The README's Go snippets are excerpts of examples/quickstart or of the program in docs/jobs.md, so they compile.
 func TestREADMEShowsTheQuickstart(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
 	require.NoError(t, err)
 	program, err := os.ReadFile(filepath.Join(root, "examples/quickstart/main.go"))
 	require.NoError(t, err)
+	program = append(program, manual(t)["jobs.md"]...)
 
 	flat := func(text string) string {
 		return regexp.MustCompile(`\s+`).ReplaceAllString(strings.TrimSpace(text), " ")
