@@ -74,6 +74,7 @@ type Delivery struct {
 	intakeMessages *intakeMessages // see RecordIntakeMessage
 
 	rejectedContext context.Context // see RecordRejectedContext
+	rerunCause      error           // see RequestRerun
 
 	correlationID    string // see NoteCorrelationID
 	hasCorrelationID bool   // correlationID is set; it is empty if a middleware has removed the ID

@@ -1,5 +1,7 @@
 package delivery
 
+import "errors"
+
 // A Rerun is a reason to run the stages again for a broker's message that has failed, instead of nacking it. The stage
 // that knows the reason requests the rerun, and the outermost stage decides about it.
 type Rerun uint8
@@ -18,8 +20,9 @@ const (
 	InterruptionDropped
 )
 
-// RequestRerun records r for [Delivery.TakeRerun]. A new try withdraws the request. d may be nil.
-func (d *Delivery) RequestRerun(r Rerun) {
+// RequestRerun records r for [Delivery.TakeRerun]. cause is the error that the requesting stage returns. A new try
+// withdraws the request. d may be nil.
+func (d *Delivery) RequestRerun(r Rerun, cause error) {
 	if d == nil {
 		return
 	}
@@ -27,15 +30,23 @@ func (d *Delivery) RequestRerun(r Rerun) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.journal.rerun = r
+	d.rerunCause = cause
 }
 
-// TakeRerun returns the requested rerun, and withdraws the request. The rerun can fail before it begins a try, and must
-// not be repeated for the same reason then.
-func (d *Delivery) TakeRerun() Rerun {
+// TakeRerun returns the rerun that is requested for err, and withdraws the request. The rerun can fail before it begins
+// a try, and must not be repeated for the same reason then.
+//
+// A request applies only if err wraps its cause. A stage in between can have replaced that error, for example with the
+// failure of its own write, and the reason for the rerun has gone with it.
+func (d *Delivery) TakeRerun(err error) Rerun {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-
 	requested := d.journal.rerun
+	cause := d.rerunCause
 	d.journal.rerun = NoRerun
+	d.mu.Unlock()
+
+	if !errors.Is(err, cause) {
+		return NoRerun
+	}
 	return requested
 }

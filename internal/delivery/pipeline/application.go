@@ -85,11 +85,10 @@ func (s *Stages) endTry(
 	}
 	result.followsOutage = s.Outages.hasRecent()
 
+	// The middlewares can include middleware.Attempts, whose request must remain.
 	rerun, err := result.reconcile()
-
-	// A subscriber whose transaction was rolled back must get the message back immediately.
-	if s.SubscriberTx.Interruption(ctx) == nil {
-		d.RequestRerun(rerun)
+	if rerun != delivery.NoRerun {
+		d.RequestRerun(rerun, err)
 	}
 
 	return produced, err

@@ -77,7 +77,7 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 		r.firstErr = err
 	}
 
-	requested := d.TakeRerun()
+	requested := d.TakeRerun(err)
 
 	// Transient is false if the application's code has returned ErrNacked as its own error, which is an ordinary
 	// failure.
