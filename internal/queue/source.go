@@ -115,5 +115,8 @@ func (e *LostLeasesError) Error() string {
 		e.Op, len(e.Leases), e.Asked, strings.Join(seqs, ", "), more)
 }
 
+// GoString returns the same text as Error, so that %#v does not print the lease tokens.
+func (e *LostLeasesError) GoString() string { return e.Error() }
+
 // Unwrap returns Cause.
 func (e *LostLeasesError) Unwrap() error { return e.Cause }
