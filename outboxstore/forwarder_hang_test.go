@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -262,9 +261,6 @@ func TestRowBehindAHangingPublicationStaysCancelable(t *testing.T) {
 			_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), OrderingKey: "key"})
 			require.NoError(t, err)
 		}
-
-		_, err := source.Pause(t.Context(), inbox.Pause{Name: "mail"})
-		require.NoError(t, err)
 
 		publisher := newHangingPublisher()
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
