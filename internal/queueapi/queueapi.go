@@ -41,9 +41,6 @@ func (p Protocol) Reject(ctx context.Context, rejections []storage.Rejection) (i
 	return storeapi.OutboxOf(p.store).Reject(ctx, rejections)
 }
 
-// Wake is [storeapi.OutboxProtocol.Wake].
-func (p Protocol) Wake() <-chan struct{} { return storeapi.OutboxOf(p.store).Wake() }
-
 // WakeUp is [storeapi.OutboxProtocol.WakeUp].
 func (p Protocol) WakeUp() { storeapi.OutboxOf(p.store).WakeUp() }
 
@@ -118,9 +115,3 @@ func (q *Memory) Take(fit func(outboxstore.Row) bool) []outboxstore.Row {
 
 // Replace replaces the envelope of the unfinished row that has e's message ID, and reports whether there is such a row.
 func (q *Memory) Replace(e outboxstore.Envelope) bool { return api.Replace(q.Memory, e) }
-
-// WithOptions returns request with the fields that only the library sets.
-func WithOptions(request outboxstore.ClaimRequest, opts storage.ClaimOptions) outboxstore.ClaimRequest {
-	backend.Set(&request, opts)
-	return request
-}

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -70,14 +70,14 @@ func commitWakes(t *testing.T, b *outboxBench) {
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
-	assert.Empty(t, queueapi.Of(b).Wake(), "nothing was committed")
+	assert.Empty(t, storeapi.OutboxOf(b).Wake(), "nothing was committed")
 
 	b.add(t, envelope("a"))
-	assert.Len(t, queueapi.Of(b).Wake(), 1)
+	assert.Len(t, storeapi.OutboxOf(b).Wake(), 1)
 
-	<-queueapi.Of(b).Wake()
+	<-storeapi.OutboxOf(b).Wake()
 	b.add(t, envelope("a"))
-	assert.Empty(t, queueapi.Of(b).Wake(), "nothing is new")
+	assert.Empty(t, storeapi.OutboxOf(b).Wake(), "nothing is new")
 }
 
 func checkNamesTheRemedy(t *testing.T, b *outboxBench) {

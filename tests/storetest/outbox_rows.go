@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -264,7 +264,7 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 
 	// Discard the signal of the earlier append, which would also wake the next forwarder.
 	select {
-	case <-queueapi.Of(b).Wake():
+	case <-storeapi.OutboxOf(b).Wake():
 	default:
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -66,7 +67,7 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			}
 
 			opts := storage.ClaimOptions{Filter: storage.OnlyTopics(hostile)}
-			selected, err := s.Claim(ctx, queueapi.WithOptions(outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute}, opts))
+			selected, err := s.Claim(ctx, queuetest.WithOptions(outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute}, opts))
 			if strings.HasSuffix(d.name, "first release") {
 				require.ErrorContains(t, err, "custom SQL dialect")
 			} else {

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -50,7 +50,7 @@ func (b *outboxBench) skipWithoutTopicFilter(t *testing.T) {
 
 func (b *outboxBench) claimOnly(t *testing.T, filter storage.TopicFilter, limit int) []outboxstore.Claimed {
 	t.Helper()
-	claimed, err := b.Claim(t.Context(), queueapi.WithOptions(claimRequest(limit), storage.ClaimOptions{Filter: filter}))
+	claimed, err := b.Claim(t.Context(), queuetest.WithOptions(claimRequest(limit), storage.ClaimOptions{Filter: filter}))
 	require.NoError(t, err)
 	return claimed
 }
@@ -129,7 +129,7 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 
 	short := claimRequest(10)
 	short.Lease = time.Millisecond
-	first, err := b.Claim(t.Context(), queueapi.WithOptions(short, storage.ClaimOptions{Filter: onlyA}))
+	first, err := b.Claim(t.Context(), queuetest.WithOptions(short, storage.ClaimOptions{Filter: onlyA}))
 	require.NoError(t, err)
 	assert.Equal(t, []string{"1", "free"}, ids(first))
 

@@ -9,15 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // claimExcept claims up to limit rows of all other topics, and returns their message IDs.
 func claimExcept(t *testing.T, store *outboxstore.Store, topic string, limit int) (ids []string) {
 	opts := storage.ClaimOptions{Filter: storage.ExceptTopics(topic)}
-	claimed, err := store.Claim(t.Context(), queueapi.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: limit, Lease: time.Hour}, opts))
+	claimed, err := store.Claim(t.Context(), queuetest.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: limit, Lease: time.Hour}, opts))
 	require.NoError(t, err)
 
 	for _, row := range claimed {

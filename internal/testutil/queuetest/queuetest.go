@@ -6,10 +6,17 @@ import (
 	"context"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
+
+// WithOptions returns request with the fields that only the library sets.
+func WithOptions(request outboxstore.ClaimRequest, opts storage.ClaimOptions) outboxstore.ClaimRequest {
+	backend.Set(&request, opts)
+	return request
+}
 
 // A Renewer is a test's wrapper of an outbox that handles the renewals of leases.
 type Renewer interface {

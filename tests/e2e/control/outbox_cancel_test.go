@@ -13,7 +13,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 )
@@ -194,10 +193,10 @@ func TestF3_OutboxReschedule(t *testing.T) {
 		require.WithinDuration(t, later, row.Envelope.DueAt, 0)
 		require.Equal(t, later.UTC().Format(time.RFC3339), row.Envelope.Message.Metadata[delay.DelayedUntilKey])
 		o.running(outboxEnvelope("moves the scan position"))
-		<-queueapi.Of(o).Wake()
+		<-storeapi.OutboxOf(o).Wake()
 
 		require.Equal(t, outboxRescheduled, o.reschedule(ctx, "delayed", time.Unix(1, 0)))
-		require.Len(t, queueapi.Of(o).Wake(), 1)
+		require.Len(t, storeapi.OutboxOf(o).Wake(), 1)
 		e := o.claim("delayed")[0].Envelope
 		require.WithinDuration(t, time.Now(), e.DueAt, time.Hour/2)
 		until, err := time.Parse(time.RFC3339, e.Message.Metadata[delay.DelayedUntilKey])

@@ -80,7 +80,7 @@ func claimWith(ctx context.Context, queue outboxstore.Source, opts storage.Claim
 	for len(leases) < n {
 		check(ctx.Err())
 		queueapi.Of(queue).WakeUp()
-		for _, c := range must(queue.Claim(ctx, queueapi.WithOptions(claimRequest, opts))) {
+		for _, c := range must(queue.Claim(ctx, queuetest.WithOptions(claimRequest, opts))) {
 			leases = append(leases, c.Lease)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -93,7 +92,7 @@ func TestC3_ClaimsCauseNoSerializationFailure(t *testing.T) {
 		tx.MustExec(`SELECT n FROM stock`)
 		db.MustExec(`UPDATE stock SET n = n + 1`)
 
-		_, err := store.Claim(t.Context(), queueapi.WithOptions(claimAll, storage.ClaimOptions{Speculative: true}))
+		_, err := store.Claim(t.Context(), queuetest.WithOptions(claimAll, storage.ClaimOptions{Speculative: true}))
 		require.NoError(t, err)
 		if store == outbox {
 			_, err = store.Complete(t.Context(), []outboxstore.Lease{lease}, true)

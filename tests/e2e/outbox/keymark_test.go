@@ -130,7 +130,7 @@ func (q *keyedQueue) finish(condition string) {
 
 // pass claims and finishes rows, and returns their message IDs.
 func (q *keyedQueue) pass() (ids []string) {
-	claimed, err := q.Claim(q.t.Context(), queueapi.WithOptions(outboxstore.ClaimRequest{Owner: "test", Limit: 50, Lease: time.Minute}, storage.ClaimOptions{Filter: q.filter}))
+	claimed, err := q.Claim(q.t.Context(), queuetest.WithOptions(outboxstore.ClaimRequest{Owner: "test", Limit: 50, Lease: time.Minute}, storage.ClaimOptions{Filter: q.filter}))
 	require.NoError(q.t, err)
 	for _, c := range claimed {
 		ids = append(ids, c.Envelope.Message.UUID)

@@ -19,8 +19,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -244,7 +244,7 @@ func (m *model) claim(t *rapid.T) {
 
 func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, whole bool, filter modelFilter) []outboxstore.Lease {
 	opts := storage.ClaimOptions{Filter: filter.filter}
-	claimed, err := store.Claim(context.Background(), queueapi.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: limit, PerKey: min(perKey, limit), Lease: time.Hour}, opts))
+	claimed, err := store.Claim(context.Background(), queuetest.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: limit, PerKey: min(perKey, limit), Lease: time.Hour}, opts))
 	require.NoError(t, err)
 
 	// A free row is claimable if it has no key, or if all earlier unfinished rows of its key are free too.

@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -49,7 +49,7 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 			opts := storage.ClaimOptions{Filter: storage.OnlyTopics("topic")}
 			claim := func() (time.Duration, []outboxstore.Claimed) {
 				start := time.Now()
-				claimed, err := store.Claim(t.Context(), queueapi.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: 200, Lease: time.Hour}, opts))
+				claimed, err := store.Claim(t.Context(), queuetest.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: 200, Lease: time.Hour}, opts))
 				require.NoError(t, err)
 				return time.Since(start), claimed
 			}
@@ -133,7 +133,7 @@ func TestC13_KeysInALatin1Database(t *testing.T) {
 		require.NoError(t, err)
 		opts := storage.ClaimOptions{Filter: storage.OnlyTopics("topic")}
 
-		claimed, err := store.Claim(t.Context(), queueapi.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Hour}, opts))
+		claimed, err := store.Claim(t.Context(), queuetest.WithOptions(outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Hour}, opts))
 		require.NoError(t, err, c.key)
 		require.Len(t, claimed, 1, c.key)
 	}

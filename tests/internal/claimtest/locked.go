@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -27,7 +27,7 @@ func LockedRows(t *testing.T, out *outboxstore.Store) {
 			leased := 0
 			for range 2 * len(others) {
 				request := outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Hour}
-				claimed, err := out.Claim(t.Context(), queueapi.WithOptions(request, storage.ClaimOptions{Filter: filter}))
+				claimed, err := out.Claim(t.Context(), queuetest.WithOptions(request, storage.ClaimOptions{Filter: filter}))
 				require.NoError(t, err)
 				leased += len(claimed)
 			}

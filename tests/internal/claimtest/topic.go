@@ -21,7 +21,7 @@ type topicQueue struct {
 }
 
 func (q topicQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	return q.Queue.Claim(ctx, queueapi.WithOptions(request, storage.ClaimOptions{Topic: q.topic}))
+	return q.Queue.Claim(ctx, queuetest.WithOptions(request, storage.ClaimOptions{Topic: q.topic}))
 }
 
 // Topic tests the topic filter on an empty inbox queue.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -80,7 +81,7 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 		}
 
 		opts := storage.ClaimOptions{Speculative: random.IntN(2) == 0}
-		claimed, err := q.Claim(t.Context(), queueapi.WithOptions(outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour}, opts))
+		claimed, err := q.Claim(t.Context(), queuetest.WithOptions(outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour}, opts))
 		require.NoError(t, err)
 		require.Len(t, claimed, len(free), "step %d", step)
 
