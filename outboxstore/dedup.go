@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
@@ -22,6 +23,7 @@ type sqlDedup struct {
 	db    *sqlrun.Runner
 	sql   dedupStatements
 	table *sqlTable
+	queue *sqlqueue.Queue // receives the rows, and must be told about them
 
 	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.isTableUnmodified]
 }
@@ -121,7 +123,7 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 
 	// Of several envelopes with the same ID or idempotency key, only the first is inserted. resolveRepeats gives the
 	// others their results after the loop.
-	b := newAppendBatch(given, envelopes, d.table.queue.IsOutbox())
+	b := newAppendBatch(given, envelopes, d.queue.IsOutbox())
 	remaining := b.uniqueSlots
 	for try := 0; len(remaining) > 0; try++ {
 		if try == maxInsertAttempts {
@@ -144,8 +146,8 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 
 	// Claims resume where the last one stopped, which may be past the new rows when they commit. Move those positions
 	// back after the commit, or the rows would wait for the next full claim.
-	rewindKeys := keyRewindFunc(d.table.queue, b.results)
-	if err := announceRowsAfterCommit(ctx, d.table.queue, b.envelopes, b.insertedDueTimes, rewindKeys); err != nil {
+	rewindKeys := keyRewindFunc(d.queue, b.results)
+	if err := announceRowsAfterCommit(ctx, d.queue, b.envelopes, b.insertedDueTimes, rewindKeys); err != nil {
 		return nil, err
 	}
 
@@ -156,7 +158,7 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 // result has no Outcome. It stores nothing.
 func (d *sqlDedup) lookUp(ctx context.Context, e Envelope) (Result, error) {
 	given := []Envelope{e}
-	b := newAppendBatch(given, given, d.table.queue.IsOutbox())
+	b := newAppendBatch(given, given, d.queue.IsOutbox())
 	err := d.findKnownRows(ctx, b.wireDedupKeys(b.uniqueSlots), b.recordKnown)
 	return b.results[0], wrap("look up a message", err)
 }
@@ -168,8 +170,8 @@ func (d *sqlDedup) lookUp(ctx context.Context, e Envelope) (Result, error) {
 // message before it added the header. A second validation would count the header toward the size limit, and could
 // reject a valid message.
 func (d *sqlDedup) validateEnvelopes(ctx context.Context, envelopes []Envelope) error {
-	singleInboxMessage := !d.table.queue.IsOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
-	if singleInboxMessage && rowformat.ReservedEntry(d.table.queue.Name(), envelopes[0].Message) != "" {
+	singleInboxMessage := !d.queue.IsOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
+	if singleInboxMessage && rowformat.ReservedEntry(d.queue.Name(), envelopes[0].Message) != "" {
 		return nil // it has a delivery header, so the inbox has validated it
 	}
 

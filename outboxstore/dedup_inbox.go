@@ -11,7 +11,7 @@ import (
 // [Envelope], and shares its rules with the outbox: the limits, delays, inherited tenants, duplicates and conflicts.
 // Package queueapi documents the methods.
 type inboxAppender struct {
-	table sqlTable // without a queue, which each call supplies
+	table sqlTable
 	sql   dedupStatements
 }
 
@@ -20,7 +20,7 @@ func newInboxAppender(stored *sqlqueue.InboxTable, opts []Option) *inboxAppender
 	limits.packageName = "inboxstore"
 
 	db := stored.Runner()
-	return &inboxAppender{table: newSQLTable(db, limits), sql: chooseDedupStatements(db, storage.Inbox)}
+	return &inboxAppender{table: newSQLTable(db, storage.Inbox, limits), sql: chooseDedupStatements(db, storage.Inbox)}
 }
 
 func (a *inboxAppender) Validate() error { return a.table.validate() }
@@ -38,7 +38,5 @@ func (a *inboxAppender) LookUp(ctx context.Context, q *sqlqueue.Queue, e Envelop
 }
 
 func (a *inboxAppender) dedupOf(q *sqlqueue.Queue) *sqlDedup {
-	table := a.table
-	table.queue = q
-	return &sqlDedup{db: table.db, sql: a.sql, table: &table}
+	return &sqlDedup{db: a.table.db, sql: a.sql, table: &a.table, queue: q}
 }

@@ -198,7 +198,7 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 		encode = d.sql.encodeSingle
 	}
 
-	statement, args, payloads, err := encode(d.table, formatLockTimeout(d.table.limits.lockWait), rows)
+	statement, args, payloads, err := encode(d.queue, formatLockTimeout(d.table.limits.lockWait), rows)
 	if err != nil {
 		return err
 	}
@@ -274,7 +274,7 @@ func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collid
 		// In an inbox queue, the collision may be with an inbox row that an unfinished delivery left, and whose lease
 		// has expired. This statement deletes such rows, so that find returns nothing and the next insert succeeds.
 		// Run does nothing if the dialect has no such statement.
-		if err := d.db.Run(ctx, d.sql.deleteExpiredInboxRows, d.table.queue.WithName(list)...); err != nil {
+		if err := d.db.Run(ctx, d.sql.deleteExpiredInboxRows, d.queue.WithName(list)...); err != nil {
 			return nil, err
 		}
 
@@ -309,7 +309,7 @@ func (b *appendBatch) wireDedupKeys(slots []int) string {
 // findKnownRows calls found with the N and the stored message of each entry of list that matches one. list is a JSON
 // array of [wireDedupKeys].
 func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n int, row knownRow)) error {
-	return d.db.Each(ctx, "find", d.table.queue.WithName(list), func(scan sqlrun.Scan) error {
+	return d.db.Each(ctx, "find", d.queue.WithName(list), func(scan sqlrun.Scan) error {
 		var n int
 		var columns sqlqueue.MessageColumns
 		var row knownRow
@@ -317,7 +317,7 @@ func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n 
 
 		dest := append([]any{&n}, columns.Dest()...)
 		dest = append(dest, &row.canceled, &row.erased)
-		if !d.table.queue.IsOutbox() {
+		if !d.queue.IsOutbox() {
 			dest = append(dest, &row.digest, &edited)
 		}
 		if err := scan(dest...); err != nil {
@@ -325,7 +325,7 @@ func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n 
 		}
 
 		row.seq = columns.Seq
-		envelope, _ := d.table.queue.Decode(&columns) // a decoding error is reported when the row is published
+		envelope, _ := d.queue.Decode(&columns) // a decoding error is reported when the row is published
 		row.envelope = Envelope(envelope)
 
 		// The outbox stores no digest, and neither did earlier releases of the inbox.

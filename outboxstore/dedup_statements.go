@@ -1,6 +1,7 @@
 package outboxstore
 
 import (
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
@@ -54,51 +55,51 @@ func chooseDedupStatements(db *sqlrun.Runner, box storage.Box) dedupStatements {
 
 // An insertEncoder returns the name and arguments of a statement that inserts rows. timeout limits the wait for
 // another transaction that has inserted the same message. For an inbox queue, args end with the queue's name, which
-// t.queue.WithName appends, and then with the digest of a single row.
+// q.WithName appends, and then with the digest of a single row.
 //
 // The caller must pass payloads as an additional last argument. payloads is nil if args already contain them in
 // hexadecimal.
-type insertEncoder func(t *sqlTable, timeout string, rows []wireRow) (statement string, args []any, payloads []byte, err error)
+type insertEncoder func(q *sqlqueue.Queue, timeout string, rows []wireRow) (statement string, args []any, payloads []byte, err error)
 
 // encodeBinaryInsert encodes any number of rows as a JSON list, with their payloads concatenated in a separate
 // argument.
-func encodeBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+func encodeBinaryInsert(q *sqlqueue.Queue, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	// joinPayloads sets the offsets that the JSON contains, so it must run first.
 	payloads := joinPayloads(rows)
-	return "append_binary", t.queue.WithName(timeout, sqlrun.JSON(rows)), payloads, nil
+	return "append_binary", q.WithName(timeout, sqlrun.JSON(rows)), payloads, nil
 }
 
 // encodeSingleBinaryInsert encodes a single row as one argument per column, which saves the database from parsing JSON.
-func encodeSingleBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+func encodeSingleBinaryInsert(q *sqlqueue.Queue, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
 	args := make([]any, 0, 14) // the 11 arguments below, the queue name, the digest and the payload
 	args = append(args,
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering,
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one_binary", withDigest(t, t.queue.WithName(args...), r), joinPayloads(rows), nil
+	return "append_one_binary", withDigest(q, q.WithName(args...), r), joinPayloads(rows), nil
 }
 
 // encodeHexInsert is like encodeBinaryInsert, but puts each payload into the JSON list, in hexadecimal.
-func encodeHexInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+func encodeHexInsert(q *sqlqueue.Queue, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	list, err := encodeHexList(rows)
-	return "append", t.queue.WithName(timeout, list), nil, err
+	return "append", q.WithName(timeout, list), nil, err
 }
 
 // encodeSingleHexInsert is like encodeSingleBinaryInsert, but passes the payload in hexadecimal, as the seventh
 // argument.
-func encodeSingleHexInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+func encodeSingleHexInsert(q *sqlqueue.Queue, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
-	args := t.queue.WithName(
+	args := q.WithName(
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload),
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one", withDigest(t, args, r), nil, nil
+	return "append_one", withDigest(q, args, r), nil, nil
 }
 
-// withDigest appends the digest of r to the arguments for a single row, if t is an inbox queue.
-func withDigest(t *sqlTable, args []any, r *wireRow) []any {
-	if t.queue.IsOutbox() {
+// withDigest appends the digest of r to the arguments for a single row, if q is an inbox queue.
+func withDigest(q *sqlqueue.Queue, args []any, r *wireRow) []any {
+	if q.IsOutbox() {
 		return args
 	}
 	return append(args, r.Digest)

@@ -1,6 +1,7 @@
 package outboxstore
 
 import (
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
@@ -12,6 +13,7 @@ import (
 type sqlOperator struct {
 	db    *sqlrun.Runner
 	table *sqlTable
+	queue *sqlqueue.Queue // must be woken after a command makes rows claimable
 
 	cancelSQL     *sqlrun.Runner          // cancels, reschedules and republishes messages
 	eraseSQL      *sqlrun.Runner          // erases messages
@@ -23,8 +25,8 @@ type sqlOperator struct {
 	mustLockForErase bool   // Erase must lock its rows first; false on SQLite, which has only one writer
 }
 
-func newSQLOperator(table *sqlTable) sqlOperator {
-	o := sqlOperator{db: table.db, table: table}
+func newSQLOperator(table *sqlTable, q *sqlqueue.Queue) sqlOperator {
+	o := sqlOperator{db: table.db, table: table, queue: q}
 
 	work := table.db.Work()
 	o.publishErrors = activity.NewPublishErrors(work)

@@ -252,7 +252,7 @@ func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int6
 func (o *sqlOperator) announceAmendment(ctx context.Context, a amendment, key *string) error {
 	if !a.cancel {
 		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}
-		return announceRowsAfterCommit(ctx, o.table.queue, rescheduled, []int64{timeutil.DueMicros(a.due)})
+		return announceRowsAfterCommit(ctx, o.queue, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 
 	if key == nil {
@@ -261,6 +261,5 @@ func (o *sqlOperator) announceAmendment(ctx context.Context, a amendment, key *s
 
 	// The canceled row no longer blocks its ordering key. EnqueueKeys makes the next claim with a topic filter look up
 	// that key directly, because such a claim is slow to find it by searching.
-	q := o.table.queue
-	return q.RewindAndWakeAfterCommit(ctx, func() { q.Cursors().EnqueueKeys([]string{*key}) })
+	return o.queue.RewindAndWakeAfterCommit(ctx, func() { o.queue.Cursors().EnqueueKeys([]string{*key}) })
 }

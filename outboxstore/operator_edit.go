@@ -53,7 +53,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, change Edit) (Changed
 	}
 
 	if changed.Changed > 0 {
-		o.table.queue.WakeEverywhere(ctx)
+		o.queue.WakeEverywhere(ctx)
 	}
 
 	return changed, nil

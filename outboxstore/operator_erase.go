@@ -88,7 +88,7 @@ func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure, sources erasur
 
 	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if x.result.Canceled > 0 && !e.DryRun {
-		o.table.queue.WakeEverywhere(ctx)
+		o.queue.WakeEverywhere(ctx)
 	}
 
 	slices.SortFunc(x.result.Unfinished, func(a, b inbox.UnfinishedMessage) int { return cmp.Compare(a.Seq, b.Seq) })

@@ -209,7 +209,7 @@ func (o *sqlOperator) scanRow(scan sqlrun.Scan) (Row, error) {
 	row.LeaseUntil = until.UTC()
 	row.FinishedAt = finished.UTC()
 
-	envelope, fault := o.table.queue.Decode(&columns)
+	envelope, fault := o.queue.Decode(&columns)
 	row.Envelope = Envelope(envelope)
 	row.Fault = fault
 

@@ -44,7 +44,7 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 
 		total.Changed += changed
 		if changed > 0 {
-			o.table.queue.WakeEverywhere(ctx)
+			o.queue.WakeEverywhere(ctx)
 		}
 	}
 

@@ -39,7 +39,7 @@ func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	changed, err := o.runInPages(ctx, statement, seqs)
 	if changed.Changed > 0 {
-		o.table.queue.WakeEverywhere(ctx)
+		o.queue.WakeEverywhere(ctx)
 	}
 	return changed, err
 }

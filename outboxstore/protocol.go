@@ -20,7 +20,7 @@ func (p sqlProtocol) Renew(ctx context.Context, leases []storage.Lease, lease ti
 		return 0, err
 	}
 
-	n, err := p.store.table.queue.Renew(ctx, leases, lease)
+	n, err := p.store.queue.Renew(ctx, leases, lease)
 	return n, publicLeaseError(err)
 }
 
@@ -29,14 +29,14 @@ func (p sqlProtocol) Reject(ctx context.Context, rejections []storage.Rejection)
 		return 0, err
 	}
 
-	n, err := p.store.table.queue.Reject(ctx, rejections)
+	n, err := p.store.queue.Reject(ctx, rejections)
 	return n, publicLeaseError(err)
 }
 
-func (p sqlProtocol) ExamineKeys(keys []string) { p.store.table.queue.Cursors().EnqueueKeys(keys) }
-func (p sqlProtocol) Wake() <-chan struct{}     { return p.store.table.queue.Wake() }
-func (p sqlProtocol) WakeUp()                   { p.store.table.queue.WakeUp() }
-func (p sqlProtocol) WakeAtCursors()            { p.store.table.queue.WakeAtCursors() }
+func (p sqlProtocol) ExamineKeys(keys []string) { p.store.queue.Cursors().EnqueueKeys(keys) }
+func (p sqlProtocol) Wake() <-chan struct{}     { return p.store.queue.Wake() }
+func (p sqlProtocol) WakeUp()                   { p.store.queue.WakeUp() }
+func (p sqlProtocol) WakeAtCursors()            { p.store.queue.WakeAtCursors() }
 
 func (p sqlProtocol) Collect(ctx context.Context) (context.Context, func(context.Context) error) {
 	return collect(ctx, p.store)

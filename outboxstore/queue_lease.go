@@ -55,7 +55,7 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 		return 0, err
 	}
 
-	n, err := s.table.queue.Complete(ctx, convertLeases[queue.Lease](leases), keep)
+	n, err := s.queue.Complete(ctx, convertLeases[queue.Lease](leases), keep)
 	return n, publicLeaseError(err)
 }
 
@@ -71,7 +71,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 		list[i] = queue.Release{Lease: r.Lease, Delay: r.Delay, Reason: r.outageError, Options: backend.Of(r)}
 	}
 
-	n, err := s.table.queue.Release(ctx, list)
+	n, err := s.queue.Release(ctx, list)
 	return n, publicLeaseError(err)
 }
 

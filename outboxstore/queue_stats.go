@@ -32,7 +32,7 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 		return Stats{}, wrap("stats", err)
 	}
 
-	stats, err := s.table.queue.Stats(ctx, StatsLimit)
+	stats, err := s.queue.Stats(ctx, StatsLimit)
 	return Stats(stats), wrap("stats", err)
 }
 

@@ -7,23 +7,23 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// sqlTable describes the rows on which the components of a [Store] work. An [inboxAppender] uses it for one queue of
-// the inbox.
+// sqlTable describes the rows on which the components of a [Store] work. An [inboxAppender] uses it for the
+// inbox's table of stored messages.
 type sqlTable struct {
 	db           *sqlrun.Runner
+	box          storage.Box
 	limits       limits
-	queue        *sqlqueue.Queue // leases the rows, and must be told about new ones
-	usesSequence bool            // on PostgreSQL; see [sqlTable.staleSequenceError]
+	usesSequence bool // on PostgreSQL; see [sqlTable.staleSequenceError]
 }
 
-// newSQLTable returns a table whose queue the caller must set. Only a dialect with a sequence has the statement "behind",
-// which reports whether the sequence is behind the table's rows.
-func newSQLTable(db *sqlrun.Runner, limits limits) sqlTable {
-	return sqlTable{db: db, limits: limits, usesSequence: db.Has("behind")}
+// newSQLTable describes the table of box. Only a dialect with a sequence has the statement "behind", which reports
+// whether the sequence is behind the table's rows.
+func newSQLTable(db *sqlrun.Runner, box storage.Box, limits limits) sqlTable {
+	return sqlTable{db: db, box: box, limits: limits, usesSequence: db.Has("behind")}
 }
 
 // validate returns the table's configuration errors. An invalid unit of work is reported alone, because it has no
@@ -45,7 +45,7 @@ func (t *sqlTable) checkEnvelopes(envelopes []Envelope) error {
 
 // defaultName returns the default name of the table, for error messages. The dialect's Names can rewrite it.
 func (t *sqlTable) defaultName() string {
-	if !t.queue.IsOutbox() {
+	if t.box == storage.Inbox {
 		return "inbox_stored"
 	}
 	return "outbox_messages"
