@@ -33,7 +33,7 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	stages := pipelineStages(t)
 	require.Greater(t, len(stages), 10)
 	for _, stage := range stages {
-		assert.True(t, strings.Contains(way, "`"+stage+"`"), "the message flow lacks the stage %s", stage)
+		assert.Contains(t, way, "`"+stage+"`")
 	}
 }
 
