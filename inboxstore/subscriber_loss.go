@@ -100,6 +100,16 @@ func (c *rowClaim) isStoringFailure() bool {
 	return outcome == delivery.Failed && !c.mayHaveExpired()
 }
 
+// wasStartingSince reports whether [rowClaim.startDelivery] may have locked the row since t. It returns false if the
+// lease may have expired, because that call can also be waiting for another transaction's lock.
+func (c *rowClaim) wasStartingSince(t time.Time) bool {
+	c.mu.Lock()
+	wasStarting := c.openStarts > 0 || !c.startEnded.Before(t)
+	c.mu.Unlock()
+
+	return wasStarting && !c.mayHaveExpired()
+}
+
 // ignoreObsoleteLeases returns err, an error of the queue, without the lost leases whose messages need no lease
 // anymore; see [rowClaim.lookUpObsolete]. It returns nil if no lost lease remains.
 //

@@ -63,7 +63,7 @@ func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) (startOutc
 		return startAllowed, nil
 	}
 
-	current, err := claim.store.queue.startDelivery(ctx, claim)
+	current, err := claim.startDelivery(ctx)
 	if ctx.Err() != nil {
 		return startInterrupted, nil
 	}
@@ -132,7 +132,7 @@ func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Deliver
 // Start implements [delivery.LeaseStarter]. It records the start of a handler in leased mode, which has no
 // transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
 func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
-	current, err := c.store.queue.startDelivery(ctx, c)
+	current, err := c.startDelivery(ctx)
 	if err != nil {
 		return inbox.InFlight, err
 	}
@@ -160,6 +160,23 @@ func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 	}
 
 	return inbox.InFlight, findErr
+}
+
+// startDelivery records the start of the delivery in its row, and reports whether the lease is still current. That write
+// locks the row, so it is noted for [rowClaim.wasStartingSince].
+func (c *rowClaim) startDelivery(ctx context.Context) (current bool, err error) {
+	c.mu.Lock()
+	c.openStarts++
+	c.mu.Unlock()
+
+	defer func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.openStarts--
+		c.startEnded = time.Now()
+	}()
+
+	return c.store.queue.startDelivery(ctx, c)
 }
 
 // find returns the findings of the claimed message, without those of other payloads with its ID.
