@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -22,12 +23,13 @@ import (
 // cancel it.
 //
 // fn does not run if the handler fails, replies with an error or loses its lease. If fn or the commit fails, the
-// handler is retried, which repeats its remote call. If that failure makes the message dead, the dead hook does not
-// run, because the call has succeeded.
+// handler is retried, which repeats its remote call. If the message becomes dead in that attempt, the dead hook does
+// not run, because the call has succeeded. It does run if a later attempt is the last, and fails in the handler.
 //
 // If ctx has a transaction, as in the other modes or in a Do callback, OnComplete calls fn immediately and returns its
 // error. A transaction of another unit of work does not count in a leased handler. If ctx has no transaction, and does
-// not belong to a leased handler that is still running, OnComplete returns [uow.ErrNoTransaction].
+// not belong to a leased handler that is still running, OnComplete returns [uow.ErrNoTransaction]. A handler or
+// Do callback that has made that call then fails too, even if it ignores the error.
 func OnComplete(ctx context.Context, fn func(ctx context.Context) error) error {
 	run := delivery.HandlingIn(ctx)
 	work, isLeased := run.Work.(*uow.UnitOfWork)
@@ -36,17 +38,29 @@ func OnComplete(ctx context.Context, fn func(ctx context.Context) error) error {
 			txmark.NoteEffect(ctx)
 			return nil
 		}
-		return errNothingToComplete
+		return rejectCompletion(ctx)
 	}
 
 	carrier, hasTransaction := ctx.Value(txmark.TransactionsKey{}).(ambient.Carrier)
 	if !hasTransaction || !carrier.HasOpen() {
-		return errNothingToComplete
+		return rejectCompletion(ctx)
 	}
 	return fn(ctx)
 }
 
-var errNothingToComplete = fmt.Errorf("%w: pass the context of a running handler or of a Do callback", uow.ErrNoTransaction)
+var errNothingToComplete = fmt.Errorf("%w: OnComplete needs the context of a running handler or of a Do callback", uow.ErrNoTransaction)
+
+// rejectCompletion returns the error of a call of [OnComplete] whose function cannot run. It also fails the handler or Do
+// callback that has made the call, which could otherwise ignore the error and succeed without its result.
+func rejectCompletion(ctx context.Context) error {
+	if !lostcontext.GoroutineInUnitOfWork() {
+		return errNothingToComplete
+	}
+
+	rejection := ambient.NewRejection(errNothingToComplete)
+	rejection.FailUnitsOfWork(ctx)
+	return rejection
+}
 
 // runCompletions calls the functions of [OnComplete] in the transaction of ctx. They are the application's code, so
 // their errors and panics are treated like those of a handler.

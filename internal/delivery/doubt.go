@@ -54,6 +54,18 @@ func (d *Delivery) RecordRefusal() {
 	d.journal.hadRefusal = true
 }
 
+// RecordLeasedSuccess records that a leased handler has returned nil, although its run fails. No rollback undoes its
+// remote call, so the delivery has [DoubtUnrecorded] even if a later run fails in the handler. d may be nil.
+func (d *Delivery) RecordLeasedSuccess() {
+	if d == nil {
+		return
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.journal.hadLeasedSuccess = true
+}
+
 // Attach returns err with the doubt d, for a step inside the unit that fails although the message's work may be done.
 // The unit records the doubt of the error with which its run ends. A retried transaction, or an error that the handler
 // has overcome, therefore leaves no doubt behind.

@@ -30,8 +30,9 @@ type journal struct {
 	conclusion conclusion
 	rerun      Rerun // see [Delivery.RequestRerun]
 
-	passedOnEarlier bool // see [Delivery.MarkPassedOn]
-	hadRefusal      bool // see [Delivery.RecordRefusal]
+	passedOnEarlier  bool // see [Delivery.MarkPassedOn]
+	hadRefusal       bool // see [Delivery.RecordRefusal]
+	hadLeasedSuccess bool // see [Delivery.RecordLeasedSuccess]
 }
 
 type conclusion struct {

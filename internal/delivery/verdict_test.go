@@ -170,6 +170,15 @@ func TestVerdict(t *testing.T) {
 			},
 			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true},
 		},
+		"a leased success outlasts later failures and tries": {
+			func(d *Delivery) {
+				d.RecordLeasedSuccess()
+				runUnit(d, uncommitted)
+				d.EnterMiddlewares()
+				runUnit(d, declined)
+			},
+			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true, Doubt: DoubtUnrecorded},
+		},
 		"an error keeps its first doubt": {
 			func(d *Delivery) { runUnit(d, DoubtUnrecorded.Attach(uncommitted)) },
 			Verdict{Outcome: Failed, Cause: uncommitted, FailedInside: true, PassedOn: true, Doubt: DoubtUncommitted},
@@ -181,6 +190,7 @@ func TestVerdict(t *testing.T) {
 		"a rehearsal leaves no trace": {
 			func(d *Delivery) {
 				forget := d.Checkpoint()
+				d.RecordLeasedSuccess()
 				runUnit(d, uncommitted)
 				forget()
 			},

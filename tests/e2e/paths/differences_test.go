@@ -138,6 +138,9 @@ var differences = []difference{
 		reason: "They would exceed the throttle's rate.",
 		changes: map[string]outcome{
 			"A12 immediate retries": {runs: "a", effects: none, events: none, states: "a retrying(1)"},
+
+			"A12 A15 B14 immediate retry is declined after OnComplete has failed":               failedOnce,
+			"A12 A15 B14 immediate retry is declined after OnComplete has lost its transaction": failedOnce,
 		},
 	},
 	{

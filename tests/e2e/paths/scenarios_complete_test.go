@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -101,6 +102,62 @@ var completeScenarios = []scenario{
 		want: refunded(outcome{runs: "a a", effects: "a", seen: observations("a dead", "hooks []")}),
 	},
 	{
+		name:    "A12 A15 B14 immediate retry is declined after OnComplete has failed",
+		needs:   noTransaction,
+		given:   withImmediateRetries,
+		handler: []action{complete(fail), fail, decline},
+		want:    outcome{runs: "a a a", effects: "a", states: "a dead"},
+	},
+	{
+		name:  "A12 A15 B14 immediate retry is declined after OnComplete has lost its transaction",
+		needs: noTransaction,
+		given: func(c *cell) {
+			withImmediateRetries(c)
+			c.script("a", complete(func(h *call) error {
+				c.loseTransaction(h)
+				return nil
+			}), decline)
+		},
+		want: outcome{runs: "a a", effects: "a", states: "a dead"},
+	},
+	{
+		name:    "A15 B14 later attempt is declined after OnComplete has failed",
+		needs:   noTransaction,
+		handler: []action{complete(fail), decline},
+		then:    (*cell).retry,
+		want:    refunded(outcome{runs: "a a", effects: "a"}),
+	},
+	{
+		name:    "A29 ignored OnComplete without the context",
+		needs:   transaction,
+		handler: []action{ignoring(completeWithoutContext)},
+		then:    all((*cell).seeStates, (*cell).retry),
+		want:    once(outcome{runs: "a a", seen: "a retrying(1)"}),
+	},
+	{
+		name:    "A29 leased handler ignores OnComplete without the context",
+		needs:   noTransaction,
+		handler: []action{ignoring(completeWithoutContext)},
+		want:    outcome{runs: "a", effects: "a", states: "a dead"},
+	},
+	{
+		name:    "A29 B14 replaced error of OnComplete without the context",
+		handler: []action{decliningAfter(completeWithoutContext)},
+		want:    outcome{runs: "a", states: "a dead"},
+	},
+	{
+		name:  "A29 OnComplete ignores a nested call with the handler's context",
+		needs: noTransaction,
+		handler: []action{func(h *call) error {
+			handlerCtx := h.msg.Context()
+			return middleware.OnComplete(handlerCtx, func(context.Context) error {
+				_ = middleware.OnComplete(handlerCtx, func(context.Context) error { return nil })
+				return nil
+			})
+		}},
+		want: failedOnce.but(outcome{effects: "a"}),
+	},
+	{
 		name:    "A15 error reply after OnComplete",
 		needs:   noTransaction,
 		handler: []action{inTurn(complete(mustNotRun), replyWithError)},
@@ -158,6 +215,15 @@ func complete(actions ...action) action {
 			return inTurn(actions...)(&inside)
 		})
 	}
+}
+
+func withImmediateRetries(c *cell) {
+	c.config.Retry.Tries = 3
+	c.config.Retry.Interval = time.Millisecond
+}
+
+func completeWithoutContext(h *call) error {
+	return middleware.OnComplete(context.Background(), func(context.Context) error { return mustNotRun(h) })
 }
 
 // inTurn combines actions. The first error ends the call.

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	retry "github.com/cenkalti/backoff/v5"
+	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -42,11 +43,8 @@ var failureScenarios = []scenario{
 		}),
 	},
 	{
-		name: "A12 immediate retries",
-		given: func(c *cell) {
-			c.config.Retry.Tries = 3
-			c.config.Retry.Interval = time.Millisecond
-		},
+		name:    "A12 immediate retries",
+		given:   withImmediateRetries,
 		handler: []action{fail, fail},
 		want:    once(outcome{runs: "a a a"}),
 	},
@@ -69,6 +67,18 @@ var failureScenarios = []scenario{
 		handler: []action{returns(middleware.RetryIn(5*time.Hour, errUnavailable))},
 		then:    seeDelay,
 		want:    failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
+	},
+	{
+		name:    "F1 PauseFor",
+		handler: []action{stallThen(returns(middleware.PauseFor(time.Hour, errUnavailable)))},
+		running: func(c *cell) { c.paused = true }, // the story must not wait for the retry
+		then: func(c *cell) {
+			c.seeStates()
+			seePauses(c)
+			c.resume()
+			c.retry()
+		},
+		want: once(outcome{runs: "a a", seen: observations("a retrying(1)", "paused: requested by its handler")}),
 	},
 	{
 		name:    "B6 CountBeforeStart",
@@ -187,6 +197,15 @@ var failureScenarios = []scenario{
 func seeDelay(c *cell) {
 	f := c.stored("a")
 	c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour))
+}
+
+func seePauses(c *cell) {
+	pauses, err := c.inbox.Pauses(c.t.Context())
+	require.NoError(c.t, err)
+
+	for _, p := range pauses {
+		c.see("paused: %s", p.Reason)
+	}
 }
 
 func crash(*call) error { panic("bug") }

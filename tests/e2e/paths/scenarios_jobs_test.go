@@ -44,6 +44,15 @@ var jobScenarios = []scenario{
 		want: once(outcome{runs: "a", seen: "invalid: true"}),
 	},
 	{
+		name:  "A29 leased handler ignores a job without the context",
+		needs: noTransaction,
+		handler: []action{ignoring(func(c *call) error {
+			return c.reminders().Send(context.Background(), "a", jobs.Options{})
+		})},
+		then: seeReminders,
+		want: outcome{runs: "a", effects: "a", states: "a dead", seen: "reminders []"},
+	},
+	{
 		name:    "B6 payload is not JSON",
 		given:   func(c *cell) { c.a.Payload = []byte("{") },
 		handler: []action{decodeAs[int]},
