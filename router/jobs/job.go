@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Job sends and cancels the jobs of one handler. It is safe for concurrent use.
@@ -41,7 +42,7 @@ type canceler interface {
 }
 
 // Add adds a handler to r, and returns the Job that sends to it. The payload is decoded as [Handler] describes. An
-// invalid setting fails the router's startup.
+// invalid setting fails the router's startup, and so does a struct T whose fields are all unexported.
 //
 // The name identifies stored jobs, so keep it stable. The name of the type T is not stored. A process that only sends
 // jobs calls Add too, with a router that it never runs.
@@ -58,6 +59,10 @@ func Add[T any](r *router.Router, name string, handle func(context.Context, T) e
 	if err == nil {
 		job.publisher = publisher
 		subscriber, err = cfg.newSubscriber(routerConfig, job.consumer)
+	}
+	if err == nil {
+		var payload T
+		err = checkFields(payload)
 	}
 	if err != nil {
 		job.err = fmt.Errorf("jobs: job %q: %w", name, err)
@@ -102,15 +107,15 @@ func (j *Job[T]) Consumer() string {
 }
 
 // Send encodes payload as JSON, and stores the job in the transaction of ctx. A leased handler has no transaction, so
-// its jobs are stored with its success, as by middleware.OnComplete. Any other context without a transaction gets
-// uow.ErrNoTransaction.
+// its jobs are stored with its success, as by middleware.OnComplete, even after uow.Detach. Any other context without a
+// transaction gets uow.ErrNoTransaction. A handler that has not passed its context then fails too.
 //
 // Send skips a duplicate: a job with a known ID and the same payload, or with a known tenant and idempotency key. It
 // returns outboxstore.ErrConflict if a job with another payload or a canceled job has the ID. It also does so if one
 // transaction or handler run repeats an ID with other options.
 //
 // In a leased handler, Send rejects an invalid job immediately. A conflict shows only after the handler has returned,
-// and then fails its delivery.
+// and then fails its delivery. To handle that error instead, call Send inside middleware.OnComplete.
 func (j *Job[T]) Send(ctx context.Context, payload T, opts Options) error {
 	if err := j.check(); err != nil {
 		return err
@@ -125,7 +130,13 @@ func (j *Job[T]) Send(ctx context.Context, payload T, opts Options) error {
 	if j.awaitsCompletion(ctx) {
 		return j.sendOnComplete(ctx, e)
 	}
-	return j.publisher.PublishEnvelope(e)
+
+	err = j.publisher.PublishEnvelope(e)
+	if errors.Is(err, uow.ErrNoTransaction) {
+		return fmt.Errorf("jobs: Send of %q: %w; call it inside work.Do or a handler, with that context and the inbox's unit of work",
+			j.consumer, uow.ErrNoTransaction)
+	}
+	return err
 }
 
 // Cancel cancels the job with the given ID, unless it has started. The result reports whether it was in time. Cancel

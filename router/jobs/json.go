@@ -11,13 +11,15 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // Options describes one job or event. The limits of [outboxstore.Envelope] apply.
 type Options struct {
-	// ID deduplicates the message, and identifies a job for [Job.Cancel].
+	// ID deduplicates the message, and identifies a job for [Job.Cancel]. All tenants share the IDs, so include the
+	// tenant in an ID that is unique only within it.
 	//
 	// Defaults to a new ULID, except in [Job.Webhook], which requires it.
 	ID string
@@ -39,6 +41,12 @@ func (o Options) newEnvelope(ctx context.Context, payload any) (outboxstore.Enve
 		return outboxstore.Envelope{}, fmt.Errorf("jobs: encode the payload: %w", err)
 	}
 
+	if string(body) == "{}" { // any other result has stored a field
+		if err := checkFields(payload); err != nil {
+			return outboxstore.Envelope{}, fmt.Errorf("jobs: %w", err)
+		}
+	}
+
 	id := o.ID
 	if id == "" {
 		id = watermill.NewULID()
@@ -47,6 +55,14 @@ func (o Options) newEnvelope(ctx context.Context, payload any) (outboxstore.Enve
 	e := outboxstore.Envelope{Message: message.NewMessageWithContext(ctx, id, body), ContentType: "application/json"}
 	o.applyTo(&e)
 	return e, nil
+}
+
+// checkFields returns an error if JSON would silently drop all of payload's data.
+func checkFields(payload any) error {
+	if introspect.HidesAllFieldsFromJSON(payload) {
+		return fmt.Errorf("the payload's type %T has no exported field, so its JSON is empty; export its fields", payload)
+	}
+	return nil
 }
 
 // applyTo copies all options except ID to e.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 )
 
 // Webhook returns an HTTP handler that stores each POSTed body as a job, unchanged. It is an [inboxstore.Webhook] with
@@ -41,6 +42,9 @@ func (j *Job[T]) Webhook(verify func(r *http.Request, body []byte) error, descri
 		Verify:    verify,
 		ID: func(r *http.Request, body []byte) (string, error) {
 			opts, err := optionsOf(r, body)
+			if err != nil && json.Valid(body) {
+				return "", storeapi.ErrBodyDoesNotFit
+			}
 			return opts.ID, err
 		},
 		Describe: func(r *http.Request, e *inboxstore.Envelope) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/delay"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -36,6 +38,7 @@ func TestB2_SendCommitsOnlyWithItsTransaction(t *testing.T) {
 		})
 
 		require.ErrorIs(t, withoutTransaction, uow.ErrNoTransaction)
+		require.ErrorContains(t, withoutTransaction, "call it inside work.Do or a handler")
 		require.ErrorIs(t, rolledBack, errUnavailable)
 		require.NoError(t, h.Advance(0))
 		require.Empty(t, s.shipped())
@@ -87,8 +90,49 @@ func TestB1_PayloadThatIsNotJSONIsRejected(t *testing.T) {
 	})
 }
 
-// runLeased runs handle as the leased job "charge" with the ID "charge-1", including its retry. It returns the errors
-// of those runs.
+func TestA22_B1_PayloadWithoutExportedFieldsIsRejected(t *testing.T) {
+	type hidden struct{ id string }
+	const want = "has no exported field"
+
+	s := newService(t, databases.Borrow(t, "sqlite"))
+	r := s.newRouter()
+	job := jobs.Add(r, "ship", func(context.Context, hidden) error { return nil }, jobs.Config{})
+
+	require.ErrorContains(t, startupError(t, r), want)
+	require.ErrorContains(t, send(s, job, hidden{id: "a"}, jobs.Options{}), want)
+	require.ErrorContains(t, jobs.Publish(t.Context(), s.outbox, "shipped", hidden{id: "a"}, jobs.Options{}), want)
+}
+
+func TestF3_CancelOfAnUnknownIDDoesNotStopItsLaterJob(t *testing.T) {
+	onShipping(t, func(t *testing.T, s *service, h *routertest.Harness, ship *jobs.Job[order]) {
+		result, err := ship.Cancel(t.Context(), "1")
+		require.NoError(t, err)
+		require.Zero(t, result)
+
+		require.NoError(t, send(s, ship, order{ID: "a"}, jobs.Options{ID: "1"}))
+		require.NoError(t, h.Advance(0))
+		require.Equal(t, []string{"a"}, s.shipped())
+	})
+}
+
+func TestB6_JobThatKeepsRequestingADelayBecomesDead(t *testing.T) {
+	s := newService(t, databases.Borrow(t, "sqlite"))
+	h := s.newHarness()
+	runs := 0
+	job := jobs.Add(h.Router, "ship", func(context.Context, order) error {
+		runs++
+		return middleware.RetryIn(retryDelay/4, errUnavailable)
+	}, jobs.Config{})
+	require.NoError(t, send(s, job, order{}, jobs.Options{}))
+
+	require.ErrorIs(t, h.Advance(3*retryDelay), errUnavailable)
+
+	require.Greater(t, runs, 2, "the runs of the grace period count no attempts")
+	require.Len(t, h.Dead(), 1)
+}
+
+// runLeased runs handle as the leased job "charge" with the ID "charge-1", including its retry. It returns the error
+// of the last run.
 func runLeased(s *service, h *routertest.Harness, handle func(context.Context, *jobs.Job[order]) error) error {
 	var charge *jobs.Job[order]
 	charge = jobs.Add(h.Router, "charge", func(ctx context.Context, _ order) error {
@@ -197,6 +241,48 @@ func TestA15_B14_ConflictOfALeasedHandlersJobRunsNoDeadHook(t *testing.T) {
 		require.ErrorIs(t, err, outboxstore.ErrConflict)
 		require.Len(t, h.Dead(), 1)
 		require.Equal(t, []string{"a"}, s.shipped())
+	})
+}
+
+func TestA15_B1_LeasedHandlerCanTolerateAConflictInOnComplete(t *testing.T) {
+	onShipping(t, func(t *testing.T, s *service, h *routertest.Harness, ship *jobs.Job[order]) {
+		require.NoError(t, send(s, ship, order{ID: "a"}, jobs.Options{ID: "1"}))
+		var sendErrs []error
+
+		err := runLeased(s, h, func(ctx context.Context, _ *jobs.Job[order]) error {
+			return middleware.OnComplete(ctx, func(ctx context.Context) error {
+				sendErrs = append(sendErrs, ship.Send(ctx, order{ID: "changed"}, jobs.Options{ID: "1"}))
+				return ship.Send(ctx, order{ID: "b"}, jobs.Options{})
+			})
+		})
+
+		require.NoError(t, err)
+		require.Len(t, sendErrs, 1)
+		require.ErrorIs(t, sendErrs[0], outboxstore.ErrConflict)
+		require.Equal(t, []string{"a", "b"}, s.shipped())
+	})
+}
+
+func TestA15_B2_OnlyDoSendsSeparatelyFromALeasedHandler(t *testing.T) {
+	onShipping(t, func(t *testing.T, s *service, h *routertest.Harness, ship *jobs.Job[order]) {
+		publisher := s.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
+		sendBoth := func(ctx context.Context, id string) error {
+			return errors.Join(
+				ship.Send(ctx, order{ID: id}, jobs.Options{ID: id}),
+				publisher.Publish("shipped", message.NewMessageWithContext(ctx, id, nil)),
+			)
+		}
+
+		err := runLeased(s, h, func(ctx context.Context, _ *jobs.Job[order]) error {
+			assert.NoError(t, sendBoth(uow.Detach(ctx), "detached"))
+			assert.NoError(t, s.work.Do(ctx, func(ctx context.Context) error { return sendBoth(ctx, "in Do") }))
+			return errUnavailable
+		})
+
+		require.ErrorIs(t, err, errUnavailable)
+		require.Equal(t, []string{"in Do"}, s.shipped())
+		require.Len(t, h.Published("shipped"), 1)
+		require.Equal(t, "in Do", h.Published("shipped")[0].UUID)
 	})
 }
 

@@ -79,6 +79,7 @@ func TestB1_WebhookRejectsAndLogsInvalidRequests(t *testing.T) {
 		require.NoError(t, s.db.QueryRow("SELECT count(*) FROM inbox_stored").Scan(&stored))
 		require.Zero(t, stored)
 		require.Contains(t, s.log.String(), "the request could not be verified")
+		require.Contains(t, s.log.String(), "the body does not decode into the job's type")
 	})
 }
 
