@@ -109,7 +109,7 @@ package dialect
 //		bulk.sql: forget_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_open
 //		database.sql: notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failure_count, failures, forget, uncount, uncount_last
+//		dead.sql: fail (mysql), failure_count, failures, forget, had_success, set_had_success, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		ignored.sql: drop_ignored (postgres, mysql), read_history

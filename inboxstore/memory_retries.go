@@ -290,6 +290,12 @@ func (m memoryProtocol) Bury(ctx context.Context, d inbox.Dead, details delivery
 		return err
 	}
 
+	if opts.DeadHook(ctx) != nil {
+		if err := m.retries.requireNoSuccess(d, opts); err != nil {
+			return err
+		}
+	}
+
 	claim := deliveryClaim(ctx, failed.key)
 	if claim != nil && !claim.belongsTo(m.shared.storeID) {
 		// The subscriber's store has the message's row, but Fail has counted in this store.

@@ -499,5 +499,13 @@ func (d *deliverer) buryAcked(
 		Error:          reason,
 		Attempts:       row.Rejections + 1,
 	}
+	err := d.source.store.protocol.Bury(ctx, dead, details)
+	if !errors.Is(err, delivery.ErrHadSuccess) {
+		return err
+	}
+
+	// Only the store knows of an earlier delivery's success.
+	details.NoHook = true
+	dead.Error = delivery.DoubtUnrecorded.Explain(errors.New(reason)).Error()
 	return d.source.store.protocol.Bury(ctx, dead, details)
 }

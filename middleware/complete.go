@@ -23,8 +23,8 @@ import (
 // cancel it.
 //
 // fn does not run if the handler fails, replies with an error or loses its lease. If fn or the commit fails, the
-// handler is retried, which repeats its remote call. If the message becomes dead in that attempt, the dead hook does
-// not run, because the call has succeeded. It does run if a later attempt is the last, and fails in the handler.
+// handler is retried, which repeats its remote call. If the message becomes dead in that attempt or a later one, the
+// dead hook does not run, because the call has succeeded. It does run if the message fails again after a replay.
 //
 // If ctx has a transaction, as in the other modes or in a Do callback, OnComplete calls fn immediately and returns its
 // error. A transaction of another unit of work does not count in a leased handler. If ctx has no transaction, and does

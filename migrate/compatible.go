@@ -12,8 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// digestsFile is migration 12. It is the only compatible migration that adds columns.
-const digestsFile = "00012_digests_and_consumers.sql"
+// These are the compatible migrations that add columns.
+const (
+	digestsFile   = "00012_digests_and_consumers.sql"
+	successesFile = "00013_unrecorded_successes.sql"
+)
 
 // applyCompatible applies the migrations that follow the conversion. Services can be running, so an ALTER TABLE waits
 // only briefly for its lock, and a migration that has failed to get one is repeated.

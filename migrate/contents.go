@@ -22,11 +22,15 @@ type migrationContents struct {
 	tables  []string
 	indexes []tableIndex
 	columns map[string][]string // by table
+	// newColumns are the columns that the migration adds to the tables of earlier migrations, if nothing else shows it.
+	newColumns []tableColumn
 	// hasOtherStatements is true if the migration also does something that the catalog does not show, such as an UPDATE.
 	hasOtherStatements bool
 }
 
 type tableIndex struct{ table, name string }
+
+type tableColumn struct{ table, name string }
 
 var (
 	sqlComment     = regexp.MustCompile(`--.*`)
@@ -70,6 +74,12 @@ func readMigrations(d dialect.Dialect) (migrations []migrationContents, err erro
 			m.hasOtherStatements = false
 		}
 
+		// It only adds this column. MySQL's file builds that statement from a string, which addStatements cannot read.
+		if file == successesFile {
+			m.newColumns = []tableColumn{{table: d.Names().Failures, name: "had_success"}}
+			m.hasOtherStatements = false
+		}
+
 		migrations = append(migrations, m)
 	}
 
@@ -106,8 +116,8 @@ func (m *migrationContents) addStatements(file string, names dialect.Names) {
 	}
 }
 
-// firstMissing describes the first of the migration's tables and indexes that the database lacks. It returns "" if
-// all of them exist.
+// firstMissing describes the first of the migration's tables, new columns and indexes that the database lacks. It
+// returns "" if all of them exist.
 func (m *migrationContents) firstMissing(ctx context.Context, s querier, d dialect.Dialect) (string, error) {
 	missing, err := m.firstMissingTable(ctx, s, d)
 	if err != nil {
@@ -115,6 +125,16 @@ func (m *migrationContents) firstMissing(ctx context.Context, s querier, d diale
 	}
 	if missing != "" {
 		return missing, nil
+	}
+
+	for _, column := range m.newColumns {
+		exists, err := catalog.HasColumn(ctx, s, d, column.table, column.name)
+		if err != nil {
+			return "", err
+		}
+		if !exists {
+			return "the column " + column.table + "." + column.name, nil
+		}
 	}
 
 	return m.firstMissingIndex(ctx, s, d)

@@ -26,6 +26,7 @@
 //  12. Adds inbox_schema_consumers, in which routers register their consumers, and the columns digest and
 //     must_run. It also adds the columns metadata_hash, new_service and program to outbox_messages_recurring.
 //     It briefly locks that table and the inbox's tables, and rewrites none.
+//  13. Adds the column had_success to inbox_failures. It briefly locks that table.
 //
 // Services require all of these migrations. With custom table names, each name above starts with the
 // configured name instead.

@@ -246,7 +246,7 @@ func TestD2_OtherSchema(t *testing.T) {
 
 func TestD3_FilesForAToolOfTheUsersOwn(t *testing.T) {
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite} {
-		tree, err := migrate.FS(d.WithNames(dialect.Names{Inbox: "taken", Version: "version"}))
+		tree, err := migrate.FS(d.WithNames(dialect.Names{Inbox: "taken", Failures: "counts", Version: "version"}))
 		require.NoError(t, err)
 		files, err := fs.Glob(tree, "*.sql")
 		require.NoError(t, err)
@@ -260,7 +260,7 @@ func TestD3_FilesForAToolOfTheUsersOwn(t *testing.T) {
 			require.Contains(t, string(text), "-- +goose Down")
 
 			if !strings.HasSuffix(name, "_no_change.sql") {
-				require.Regexp(t, `"taken"|"version_pauses"|"version_(routers|reports)"|"outbox_messages_(recurring|keyed|unclassified)"|"inbox_stored_overruns"`, string(text))
+				require.Regexp(t, `"taken"|"counts"|"version_pauses"|"version_(routers|reports)"|"outbox_messages_(recurring|keyed|unclassified)"|"inbox_stored_overruns"`, string(text))
 			}
 
 			require.NotRegexp(t, "inbox_messages|inbox_schema", string(text))

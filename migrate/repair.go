@@ -179,7 +179,7 @@ func findAppliedMigrations(ctx context.Context, s querier, d dialect.Dialect) (v
 		}
 
 		unconfirmed = append(unconfirmed, m.version)
-		if len(m.tables) > 0 || len(m.indexes) > 0 {
+		if len(m.tables) > 0 || len(m.indexes) > 0 || len(m.newColumns) > 0 {
 			versions = append(versions, unconfirmed...)
 			unconfirmed = nil
 		}

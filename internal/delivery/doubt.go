@@ -66,6 +66,17 @@ func (d *Delivery) RecordLeasedSuccess() {
 	d.journal.hadLeasedSuccess = true
 }
 
+// HadLeasedSuccess reports whether [Delivery.RecordLeasedSuccess] was called. d may be nil.
+func (d *Delivery) HadLeasedSuccess() bool {
+	if d == nil {
+		return false
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.journal.hadLeasedSuccess
+}
+
 // Attach returns err with the doubt d, for a step inside the unit that fails although the message's work may be done.
 // The unit records the doubt of the error with which its run ends. A retried transaction, or an error that the handler
 // has overcome, therefore leaves no doubt behind.

@@ -117,6 +117,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B6_FailedMessageKeepsWhatItsRowSays", run: failedMessageKeepsWhatItsRowSays, omit: !h.Features.SQL},
 		{name: "B6_UndecodableMessageIsDead", run: undecodableMessageIsDead, omit: !h.Features.SQL},
 		{name: "B6_PurgeTakesCopiesOfHandledMessages", run: purgeTakesCopiesOfHandledMessages},
+		{name: "B14_EarlierSuccessKeepsTheHookFromRunning", run: earlierSuccessKeepsTheHookFromRunning},
 		{name: "B7_MessagesBehindAFailedOneAreGivenUp", run: messagesBehindAFailedOneAreGivenUp, omit: !h.Features.SQL},
 		{
 			name: "B7_OperatorDecidesAboutWaitingMessages",

@@ -171,6 +171,8 @@ type Failures interface {
 	// Bury changes nothing and returns [inbox.ErrInFlight] if the message is already processed or a concurrent delivery
 	// is handling it. A message that Accept stored can be marked as dead only with the context of its delivery by a
 	// subscriber; with any other context, Bury also returns ErrInFlight.
+	//
+	// If Bury would run a dead hook after a leased handler's success, it returns [delivery.ErrHadSuccess] instead.
 	Bury(ctx context.Context, dead inbox.Dead, details delivery.Details) error
 }
 

@@ -101,10 +101,14 @@ var inboxOperations = []operation{
 			must(inboxtest.Protocol(f.in).Fail(ctx, failure))
 		}
 
-		must(storeapi.InboxOf(f.in).Fail(ctx, failure, delivery.Details{Grace: time.Hour}))
+		must(storeapi.InboxOf(f.in).Fail(ctx, failure, delivery.Details{Grace: time.Hour, HadSuccess: true}))
 		f.transaction(ctx, func(ctx context.Context) {
 			equal(2, must(storeapi.InboxOf(f.in).FailureCount(ctx, inbox.Key{Consumer: failure.Consumer, MessageID: failure.MessageID})))
 		})
+
+		hooked := delivery.Details{Hook: func(context.Context, inbox.Dead) error { return nil }}
+		err := storeapi.InboxOf(f.in).Bury(ctx, dead(inbox.Key{Consumer: failure.Consumer, MessageID: failure.MessageID}), hooked)
+		equal(true, errors.Is(err, delivery.ErrHadSuccess))
 
 		for range 2 {
 			check(inboxtest.Protocol(f.in).Uncount(ctx, failure.Consumer, failure.MessageID))

@@ -123,9 +123,14 @@ var completeScenarios = []scenario{
 	{
 		name:    "A15 B14 later attempt is declined after OnComplete has failed",
 		needs:   noTransaction,
-		handler: []action{complete(fail), decline},
-		then:    (*cell).retry,
-		want:    refunded(outcome{runs: "a a", effects: "a"}),
+		handler: []action{complete(fail), decline, decline},
+		then: func(c *cell) {
+			c.retry()
+			c.seeStates()
+			c.see("hooks %s", c.query("SELECT id FROM ledger WHERE kind = 'hook'"))
+			c.replay()
+		},
+		want: refunded(outcome{runs: "a a a", effects: "a", seen: observations("a dead", "hooks []")}),
 	},
 	{
 		name:    "A29 ignored OnComplete without the context",

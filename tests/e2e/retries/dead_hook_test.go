@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -295,6 +296,35 @@ func TestB14_HookRunsOnlyIfTheOuterMiddlewareIsAPoisonQueue(t *testing.T) {
 				a.finish()
 				require.Len(t, a.dead(), 1)
 				require.ElementsMatch(t, c.hooks, h.commits.all())
+			})
+		})
+	}
+}
+
+// The attempts stage marks a permanent failure as dead, and the inbox subscriber a message that a poison queue has acked.
+func TestB14_DeadMessageExplainsAnEarlierAttemptsSuccess(t *testing.T) {
+	poison, err := wm.PoisonQueue(&recorder{}, "poison")
+	require.NoError(t, err)
+
+	for name, cause := range map[string]error{"permanent error": middleware.Permanent(errDown), "poison queue": errDown} {
+		t.Run(name, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				earlier := delivery.Failure{Consumer: "billing", MessageID: "a", Error: "the commit failed"}
+				_, err := storeapi.InboxOf(a.store).Fail(t.Context(), earlier, delivery.Details{HadSuccess: true})
+				require.NoError(t, err)
+
+				h := &hook{}
+				chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: noBackoff, OnDead: h.run})
+				require.NoError(t, err)
+				a.handler = func(*message.Message) error { return cause }
+				a.startPlain("orders", "orders", append([]message.HandlerMiddleware{poison}, chain...)...)
+
+				a.accept(msg("a"))
+				a.finish()
+
+				require.Len(t, a.dead(), 1)
+				require.Contains(t, a.dead()[0].LastError, "the dead hook did not run, because "+string(delivery.DoubtUnrecorded))
+				require.Zero(t, h.calls.Load())
 			})
 		})
 	}
