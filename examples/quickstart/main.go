@@ -92,10 +92,10 @@ func run(
 	logger watermill.LoggerAdapter,
 ) error {
 	work := uow.New(uow.SQLX(db), dialect.Postgres) // the caller opens and closes db
-	inbox := inboxstore.New(work)
+	inboxStore := inboxstore.New(work)
 	outbox := outboxstore.New(work)
 
-	r, err := router.New(router.Config{Inbox: inbox, Outbox: outbox, Publisher: publisher}, logger)
+	r, err := router.New(router.Config{Inbox: inboxStore, Outbox: outbox, Publisher: publisher}, logger)
 	if err != nil {
 		return err
 	}

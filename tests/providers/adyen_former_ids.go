@@ -7,7 +7,7 @@ import (
 )
 
 // withFormerAdyenIDs gives an event its former ID if the consumer has a record of that ID.
-func withFormerAdyenIDs(config inboxstore.WebhookConfig, consumer string, inbox *inboxstore.Store) inboxstore.WebhookConfig {
+func withFormerAdyenIDs(config inboxstore.WebhookConfig, consumer string, inboxStore *inboxstore.Store) inboxstore.WebhookConfig {
 	newID := config.ID
 	config.ID = func(r *http.Request, body []byte) (string, error) {
 		item, err := parseAdyen(body)
@@ -16,7 +16,7 @@ func withFormerAdyenIDs(config inboxstore.WebhookConfig, consumer string, inbox 
 		}
 
 		formerID := item.EventCode + " " + item.PspReference + " " + item.Success // as your endpoint built it
-		found, err := inbox.Find(r.Context(), inboxstore.Lookup{Consumer: consumer, MessageID: formerID})
+		found, err := inboxStore.Find(r.Context(), inboxstore.Lookup{Consumer: consumer, MessageID: formerID})
 		if err != nil {
 			return "", err // the response is 400, and Adyen resends the event
 		}

@@ -10,12 +10,12 @@ import (
 
 // mount serves a provider's webhook at path, and stores its events for the consumer.
 func mount(mux *http.ServeMux, path, consumer string, config inboxstore.WebhookConfig,
-	inbox *inboxstore.Store, logger watermill.LoggerAdapter,
+	inboxStore *inboxstore.Store, logger watermill.LoggerAdapter,
 ) error {
 	config.Consumers = []string{consumer}
 	config.Logger = logger
 
-	handler, err := inboxstore.Webhook(inbox, config)
+	handler, err := inboxstore.Webhook(inboxStore, config)
 	if err != nil {
 		return err
 	}
