@@ -33,11 +33,13 @@ var (
 		// the test tools themselves
 		"tests/internal/gotest", "internal/testutil/services", "tests/services/run", "internal/testutil/services/servicetest",
 	}
-	// extendedTests lists the expensive tests of costs, models, load and driver modes that make test leaves to .ci/run.
+	// extendedTests lists the tests of costs, models, load and driver modes that make test leaves to .ci/run.
 	// They do not call testutil.Extended, because the short entries of the matrix must run them.
 	extendedTests = map[string][]string{
 		"console":           {"TestE9_OpenPageCostsLittle"},
 		"examples/checkout": {"TestRandomInterleavingsKeepMoneyAndStockConsistent"},
+		// make test compiles without inlining, which adds allocations.
+		"middleware":        {"TestAllocationsOfADelivery", "TestB8_FreshMessageAllocatesLittle"},
 		"tests/e2e/control": {"TestF5_ErasureOfCopiesMatchesModel"},
 		"tests/e2e/outbox":  {"TestC3_CompletionKeepsNoTableScan", "TestC6_OutageUnderLoad"},
 		"tests/storetest": {
