@@ -10,10 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -45,8 +47,13 @@ func TestA14_StatementBinlogIsNamed(t *testing.T) {
 	deploy(t, []string{dsn}, "")
 	dsn += "?binlog_format=STATEMENT"
 
-	log := open(t, dsn).run(t, newBroker(), router.SubscriberConfig{}, func(*message.Message) error { return nil })
-	require.Contains(t, startupRemedy(log, "binary log"), "binlog_format to ROW")
+	r, err := router.New(router.Config{Inbox: open(t, dsn).inbox}, watermill.NopLogger{})
+	require.NoError(t, err)
+	r.AddConsumerHandler("billing", "orders", newBroker(), func(*message.Message) error { return nil })
+
+	_, err = testutil.Start(t.Context(), r)
+	require.ErrorContains(t, err, "set binlog_format to ROW")
+
 	found := runCheck(t, dsn)["binary log"]
 	require.False(t, found.OK)
 	require.Contains(t, found.Remedy, "binlog_format to ROW")
