@@ -24,6 +24,8 @@ func cloudEventsConfig(token string) inboxstore.WebhookConfig {
 		},
 		ID: inboxstore.CloudEventID,
 		Describe: func(r *http.Request, e *inboxstore.Envelope) {
+			e.IdempotencyKey = e.Message.UUID // a resend in the other mode has another body
+
 			for name := range r.Header {
 				if key := strings.ToLower(name); strings.HasPrefix(key, "ce-") {
 					e.Message.Metadata.Set(key, r.Header.Get(name))
