@@ -27,14 +27,15 @@ const (
 )
 
 // kafkaSchema records shared transactions and the use of the retry queue, for the report.
+// The trigger runs at the commit, because the inbox inserts a failed message before it sets the error.
 const kafkaSchema = `
 ALTER TABLE effects ADD tx bigint DEFAULT txid_current();
 CREATE TABLE stored (failed bool NOT NULL);
 CREATE FUNCTION record_stored() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-	INSERT INTO stored VALUES (NEW.last_error IS NOT NULL);
+	INSERT INTO stored SELECT last_error IS NOT NULL FROM inbox_stored WHERE seq = NEW.seq;
 	RETURN NULL;
 END $$;
-CREATE TRIGGER stored AFTER INSERT ON inbox_stored FOR EACH ROW EXECUTE FUNCTION record_stored();
+CREATE CONSTRAINT TRIGGER stored AFTER INSERT ON inbox_stored INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION record_stored();
 `
 
 // tryKafka is like try, on Kafka. This process commits the orders, and three service processes forward and consume them.
