@@ -68,17 +68,15 @@ func (r *Router) AddConsumerHandler(
 		return nil, handlerFunc(msg)
 	})
 
-	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
-	// Requiring that version would force a newer Prometheus client on all users.
 	return r.addHandlerUnlessClosed(func() *message.Handler {
-		return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
+		return r.Router.AddConsumerHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
 			_, err := inner(msg)
 			return err
 		})
 	})
 }
 
-// AddNoPublisherHandler is [Router.AddConsumerHandler] under the name that Watermill 1.5.0 uses.
+// AddNoPublisherHandler is [Router.AddConsumerHandler]. It overrides Watermill's method of this name, which would bypass the inbox.
 func (r *Router) AddNoPublisherHandler(
 	handlerName, subscribeTopic string,
 	subscriber message.Subscriber,

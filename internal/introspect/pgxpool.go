@@ -2,7 +2,7 @@ package introspect
 
 import "context"
 
-// PGXPoolConnect returns the function with which a *pgxpool.Pool of pgx 5.14 or later opens its connections.
+// PGXPoolConnect returns the function with which a *pgxpool.Pool opens its connections.
 // Conn is *pgx.Conn. The field never changes after the pool is created.
 //
 // Package pgxuow uses it to connect outside the pool. A pool from pgxpool.New2 has an empty configuration, so only
@@ -17,7 +17,7 @@ func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), er
 }
 
 // HasConnect2OnNotification reports whether a *pgx.ConnConfig holds options for pgx.Connect2 that set
-// OnNotification. Versions before pgx 5.14 have no such options.
+// OnNotification.
 //
 // That callback would receive the notifications that the library waits for, and cannot be removed. Package pgxuow
 // then reads them from the protocol directly.

@@ -3,7 +3,7 @@ package providers
 import (
 	"net/http"
 
-	"github.com/google/go-github/v93/github"
+	"github.com/google/go-github/v94/github"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )

@@ -29,6 +29,7 @@ var forwarded = []string{
 	drivertest.Name[driver.RowsColumnTypePrecisionScale](rows{}),
 	drivertest.Name[driver.RowsColumnTypeScanType](rows{}),
 	drivertest.Name[driver.RowsNextResultSet](rows{}),
+	drivertest.Name[driver.RowsColumnScanner](scanningRows{}),
 }
 
 func TestDriverInterfacesAreForwardedOrOmitted(t *testing.T) {

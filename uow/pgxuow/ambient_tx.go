@@ -234,6 +234,4 @@ func (f failedBatch) Exec() (pgconn.CommandTag, error) { return pgconn.CommandTa
 func (f failedBatch) Query() (pgx.Rows, error)         { return failedRows(f), f.err }
 func (f failedBatch) QueryRow() pgx.Row                { return failedRows(f) }
 func (f failedBatch) Close() error                     { return f.err }
-
-// Tx is part of the interface since pgx 5.12.
-func (failedBatch) Tx() pgx.Tx { return nil }
+func (failedBatch) Tx() pgx.Tx                         { return nil }

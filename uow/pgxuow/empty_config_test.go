@@ -17,8 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// The pool reports an empty configuration, as a pool from pgxpool.New2 does. Before pgx 5.14, that leaves no
-// way to open a connection outside the pool.
+// The pool reports an empty configuration, as a pool from pgxpool.New2 does.
 func TestPoolWithAnEmptyConfiguration(t *testing.T) {
 	t.Parallel()
 

@@ -5,8 +5,8 @@
 // Most applications need only [Pool]. [Ambient] lets existing repositories join the transaction.
 //
 // A unit of work acquires its connection immediately but defers BEGIN until the first statement.
-// With pgx 5.12 or later, BEGIN and the insert of the inbox row share one round trip, so the inbox
-// adds no round trip to the transaction.
+// BEGIN and the insert of the inbox row share one round trip, so the inbox adds no round trip
+// to the transaction.
 //
 // All query exec modes of pgx are supported. Behind a connection pooler in transaction mode, such
 // as PgBouncer, use pgx.QueryExecModeExec.

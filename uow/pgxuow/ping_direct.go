@@ -67,7 +67,7 @@ func connectOutsidePool(ctx context.Context, pool *pgxpool.Pool, cfg *pgxpool.Co
 
 	// The pool comes from pgxpool.New2, which leaves the configuration empty, so use the pool's own function
 	// for connecting. Parsing the connection string would lose options that can select the server and the
-	// credentials, and calling pgx.Connect2 would require pgx 5.14.
+	// credentials.
 	dial, err := introspect.PGXPoolConnect[*pgx.Conn](pool)
 	if err != nil {
 		return nil, err

@@ -46,25 +46,14 @@ func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
 }
 
 // DeferSetup makes a statement run directly after BEGIN, in the batch of BeginQuery. It reports false
-// if pgx has no such batch, or if a statement is already deferred.
+// if a statement is already deferred.
 func (r reservedConn) DeferSetup(statement string) bool {
-	if !canBeginInBatch || r.pooled.setupStatement != "" {
+	if r.pooled.setupStatement != "" {
 		return false
 	}
 	r.pooled.setupStatement = statement
 	return true
 }
-
-// Beginning a transaction in a batch requires pgx 5.12. These interfaces detect the feature at run
-// time, so that go.mod does not force that version on applications. Queuing BEGIN as an ordinary
-// query is no substitute: in earlier versions, a batch can leak a goroutine or misread its results.
-type (
-	batchBeginner interface{ BeginTx(pgx.TxOptions) }
-	resultsWithTx interface{ Tx() pgx.Tx }
-)
-
-// canBeginInBatch reports whether the linked version of pgx can begin a transaction in a batch.
-var _, canBeginInBatch = any(new(pgx.Batch)).(batchBeginner)
 
 // BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
 // before running it, the first use on each connection costs an extra round trip.
@@ -72,12 +61,8 @@ var _, canBeginInBatch = any(new(pgx.Batch)).(batchBeginner)
 // If BEGIN fails, BeginQuery releases the connection and returns a nil Conn. If a later statement fails, it returns the
 // open Conn with the error, and the caller must end the transaction.
 func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
-	if !canBeginInBatch {
-		return r.beginThenQuery(ctx, query, args...)
-	}
-
 	batch := &pgx.Batch{}
-	any(batch).(batchBeginner).BeginTx(r.pooled.txOptions)
+	batch.BeginTx(r.pooled.txOptions)
 
 	if r.pooled.setupStatement != "" {
 		batch.Queue(r.pooled.setupStatement)
@@ -111,7 +96,7 @@ func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any)
 		return nil, nil, beginError(ctx, r.pooled.watch.Explain(err))
 	}
 
-	c := r.pooled.attachTx(results.(resultsWithTx).Tx())
+	c := r.pooled.attachTx(results.Tx())
 	if r.pooled.setupStatement != "" {
 		if _, err := results.Exec(); err != nil {
 			_ = results.Close()
@@ -128,9 +113,8 @@ func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any)
 	return c, rows{Rows: first, batch: results}, nil
 }
 
-// beginThenQuery sends BEGIN and the query separately. It is the fallback for pgx before 5.12. It
-// is also used when the server cannot describe the query, so that the query's error is not reported
-// as a failed BEGIN.
+// beginThenQuery sends BEGIN and the query separately. It is used when the server cannot describe the query, so that
+// the query's error is not reported as a failed BEGIN.
 func (r reservedConn) beginThenQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
 	c, err := r.Begin(ctx)
 	if err != nil {

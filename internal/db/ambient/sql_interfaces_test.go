@@ -30,6 +30,7 @@ var forwarded = []string{
 	drivertest.Name[driver.RowsColumnTypePrecisionScale](&yieldingRows{}),
 	drivertest.Name[driver.RowsColumnTypeScanType](&yieldingRows{}),
 	drivertest.Name[driver.RowsNextResultSet](&yieldingRows{}),
+	drivertest.Name[driver.RowsColumnScanner](&yieldingRows{}),
 }
 
 func TestDriverInterfacesAreForwardedOrOmitted(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 type yieldingRows struct {
 	scope Scope // where the query ran; it is told of read errors
 
-	// Only ScanColumn, which exists since Go 1.27, needs these fields. current is the row that it scans.
-	origin  *sql.Rows      // the same rows as the field source, but not cleared when they are closed
-	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
+	// Only ScanColumn needs these fields. current is the row that it scans.
+	origin  *sql.Rows // the same rows as the field source, but not cleared when they are closed
+	current []driver.Value
 
 	// mu guards the fields below, because Yield can be called by another goroutine than the one that reads the rows.
 	mu          sync.Mutex

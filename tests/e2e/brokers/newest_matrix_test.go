@@ -30,14 +30,14 @@ var probeTests = map[string][]string{
 		"TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict", "TestParallelSubscribesToPubSubOnce", "TestFailingMessagesDoNotBlockACloudQueue",
 		"TestAWSMessageArrivesUnchangedOrIsRejected", "TestMetricsDecoratorKeepsAStatement",
 	},
-	"./health":              {"TestA19_OnlyConnectionIsHalfOpen", "TestA19_CancellationInterruptsAHalfOpenConnection"},
-	"./mysql":               {"TestA5_HandlerThatSwallowsADeadlock"},
-	"./wakeup":              {"TestC14_CommitsWakeOtherProcessesAcrossAReconnect", "TestC14_BorrowedPgxPoolIsNotStarved"},
-	library + "/dialect":    {"TestA7_A19_ClassesOfSQLite"},
-	library + "/uow/pgxuow": {"TestC14_EveryDriverCanListen", "TestA8_D5_CommitOverASilentConnection", "TestA8_CommitUsesACustomContextWatcherHandler"},
-	library + "/uow/pgxuow/testdata/pgx514": {
+	"./health":           {"TestA19_OnlyConnectionIsHalfOpen", "TestA19_CancellationInterruptsAHalfOpenConnection"},
+	"./mysql":            {"TestA5_HandlerThatSwallowsADeadlock"},
+	"./wakeup":           {"TestC14_CommitsWakeOtherProcessesAcrossAReconnect", "TestC14_BorrowedPgxPoolIsNotStarved", "TestStrictRouterListensAndHandlesAMessage"},
+	library + "/dialect": {"TestA7_A19_ClassesOfSQLite"},
+	library + "/uow/pgxuow": {
+		"TestC14_EveryDriverCanListen", "TestA8_D5_CommitOverASilentConnection", "TestA8_CommitUsesACustomContextWatcherHandler",
 		"TestCommit", "TestConnectionsOutsideThePoolUseItsOptions", "TestPingBypassesAnExhaustedPool", "TestListenerBypassesTheApplicationsNotificationHandler",
-		"TestBorrowedConnectionDoesNotListen", "TestCancellationDuringCommit", "TestHalfOpenConnectionIsClosed", "TestStrictRouterListensAndHandlesAMessage",
+		"TestBorrowedConnectionDoesNotListen", "TestCancellationDuringCommit", "TestHalfOpenConnectionIsClosed",
 	},
 }
 

@@ -145,10 +145,7 @@ func (s service) requirements() map[string]string {
 
 // Adding the library must not upgrade dependencies that only the project's programs and tests need.
 func (from source) getRaisesOnlyWhatIsLinked(t *testing.T) {
-	own := []string{
-		"github.com/spf13/cobra@v1.8.0", "github.com/prometheus/client_golang@v1.20.2", "github.com/lib/pq@v1.10.9",
-		"go.opentelemetry.io/otel/sdk@v1.28.0", "github.com/rabbitmq/amqp091-go@v1.16.0",
-	}
+	own := []string{"github.com/spf13/cobra@v1.8.0", "github.com/rs/zerolog@v1.33.0", "gorm.io/gorm@v1.30.0"}
 
 	s := from.newService(t, own...)
 	s.run("go", "get", library+"@"+s.version)

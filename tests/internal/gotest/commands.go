@@ -88,12 +88,9 @@ func (p packages) command(b build, flags []string) *exec.Cmd {
 		// t.TempDir reads this variable, and package services gives it a new value in every run.
 		cmd.Env = append(cmd.Env, "GOTMPDIR=")
 	}
-	if p.toolchain != "" { // an inherited GOROOT belongs to another release
-		cmd.Env = append(cmd.Env, "GOTOOLCHAIN="+p.toolchain, "GOROOT=")
-	}
 
 	workspace := "GOWORK="
-	if b.oldest || b.module != "" {
+	if b.module != "" {
 		workspace += "off"
 	}
 	cmd.Env = append(cmd.Env, workspace)

@@ -64,10 +64,6 @@ type entry struct {
 	overlap bool
 	// realKafka omits the tests whose function calls kafkatest.NewFake, but not kafkatest.New.
 	realKafka bool
-	toolchain string // value of GOTOOLCHAIN; default: the current Go release
-	// library adds the packages of the library's module to dirs, except those in notLibrary.
-	library bool
-	oldest  bool // use the versions in the library's go.mod instead of the workspace
 	// ownModule means that each of dirs is a module outside the workspace.
 	ownModule bool
 }
@@ -75,9 +71,6 @@ type entry struct {
 var entries = []entry{
 	postgresSuites("12"),
 	postgresSuites("18"),
-	// The workspace needs a newer Go than the library.
-	{name: "go-1.25", toolchain: "go1.25.10", servers: []release{postgres("18")}, library: true, short: true, oldest: true},
-	{name: "go-1.27", toolchain: "go1.27.3", servers: []release{postgres("18")}, library: true, short: true, dirs: []string{"tests/e2e/ambient"}},
 	mysqlSuites("8.0.21"),
 	mysqlSuites("8.4"),
 	mysqlSuites("9"),
@@ -100,29 +93,16 @@ var entries = []entry{
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
 }
 
-// notLibrary matches the packages of the library's module that need RabbitMQ, or test the manual or the test tools.
-var notLibrary = regexp.MustCompile(`^(router/rabbitmq|tests/(docs|internal|services)|internal/testutil)(/|$)`)
-
-// resolve returns the entry with all of its directories, and the packages with the entry's build settings.
-func (e entry) resolve(p packages) (entry, packages) {
-	e.dirs = slices.Clone(e.dirs)
+// resolve returns the packages with the entry's build settings.
+func (e entry) resolve(p packages) packages {
 	p.builds = maps.Clone(p.builds)
-	p.toolchain = e.toolchain
-
-	for _, importPath := range p.paths {
-		if dir := strings.TrimPrefix(importPath, library+"/"); e.library && p.modules[dir] == "." && !notLibrary.MatchString(dir) {
-			e.dirs = append(e.dirs, dir)
-			p.builds[importPath] = build{oldest: e.oldest}
-		}
-	}
-
 	if e.ownModule {
 		for _, dir := range e.dirs {
 			p.builds[library+"/"+dir] = build{module: dir}
 		}
 	}
 
-	return e, p
+	return p
 }
 
 // withoutServer matches the subtests that use no database server.

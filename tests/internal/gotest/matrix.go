@@ -90,7 +90,7 @@ func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(c
 
 // run starts the entry's servers, runs its tests, and returns the versions that the servers reported.
 func (m matrix) run(ctx context.Context, e entry) (versions []string, err error) {
-	e, m.packages = e.resolve(m.packages)
+	m.packages = e.resolve(m.packages)
 	flags, paths, err := e.tests(m.packages.files)
 	if err != nil {
 		return nil, err

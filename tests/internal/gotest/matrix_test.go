@@ -44,33 +44,6 @@ func TestOnlySelectsEntries(t *testing.T) {
 	assert.ErrorContains(t, err, "ONLY is not a regular expression")
 }
 
-func TestGoEntriesRunTheLibraryWithTheirRelease(t *testing.T) {
-	all, err := plan{}.list("../../..")
-	require.NoError(t, err)
-
-	for version, workspace := range map[string]string{"1.25": "GOWORK=off", "1.27": "GOWORK="} {
-		selected, err := selectEntries("go-" + version)
-		require.NoError(t, err)
-		e, found := selected[0].resolve(all)
-		assert.Subset(t, e.dirs, []string{"uow", "internal/storage/jsonedit", "tests/storetest"})
-		assert.NotContains(t, e.dirs, "router/rabbitmq")
-		assert.NotContains(t, e.dirs, "router/kafka")
-
-		flags, paths, err := e.tests(found.files)
-		require.NoError(t, err)
-		commands := found.commands(flags, paths)
-		require.Len(t, commands, 1)
-
-		for _, cmd := range commands {
-			assert.Subset(t, cmd.Environ(), []string{"GOTOOLCHAIN=" + e.toolchain, workspace})
-		}
-
-		assert.Contains(t, e.toolchain, "go"+version+".")
-	}
-
-	assert.False(t, all.builds[library+"/uow"].oldest, "later entries use the workspace")
-}
-
 func TestProvidersEntryRunsOutsideTheWorkspace(t *testing.T) {
 	all, err := plan{}.list("../../..")
 	require.NoError(t, err)
@@ -78,7 +51,8 @@ func TestProvidersEntryRunsOutsideTheWorkspace(t *testing.T) {
 
 	selected, err := selectEntries("providers")
 	require.NoError(t, err)
-	e, found := selected[0].resolve(all)
+	e := selected[0]
+	found := e.resolve(all)
 	flags, paths, err := e.tests(found.files)
 	require.NoError(t, err)
 	commands := found.commands(flags, paths)

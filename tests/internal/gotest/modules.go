@@ -23,10 +23,8 @@ type packages struct {
 	// untracked lists the tests that run even if the rest of their package is cached, by import path.
 	untracked map[string][]string
 
-	files     []testFile        // of the whole repository
-	modules   map[string]string // the module's directory, by package directory
-	toolchain string            // optional value of GOTOOLCHAIN
-	meter     *meter            // optional
+	files []testFile // of the whole repository
+	meter *meter     // optional
 }
 
 // testFile is a file of tests.
@@ -38,7 +36,6 @@ type testFile struct {
 
 // build describes how a package is compiled, and which of its tests run.
 type build struct {
-	oldest     bool   // without the workspace
 	module     string // the directory of a module outside the workspace, if the package is in one
 	noRace     bool
 	cached     bool   // Go may reuse an earlier result
@@ -52,7 +49,6 @@ func (p plan) list(root string) (packages, error) {
 	tree := os.DirFS(root)
 	var dirs []string
 	var files []testFile
-	modules := map[string]string{} // by package directory
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -79,18 +75,13 @@ func (p plan) list(root string) (packages, error) {
 			return fs.SkipDir
 		}
 
-		modules[name] = modules[path.Dir(name)]
-		if _, err := fs.Stat(tree, path.Join(name, "go.mod")); err == nil {
-			modules[name] = name
-		}
-
 		return nil
 	})
 	if err != nil {
 		return packages{}, err
 	}
 
-	found := packages{root: root, builds: map[string]build{}, skip: p.skip, files: files, modules: modules}
+	found := packages{root: root, builds: map[string]build{}, skip: p.skip, files: files}
 	for _, dir := range slices.Concat(slowFirst, dirs) {
 		importPath := path.Join(library, dir)
 		if !slices.Contains(dirs, dir) || !p.includes(dir) || slices.Contains(found.paths, importPath) {
@@ -99,7 +90,7 @@ func (p plan) list(root string) (packages, error) {
 
 		found.paths = append(found.paths, importPath)
 		noRace := slices.Contains(p.noRace, dir)
-		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
+		b := build{noRace: noRace}
 		b.concurrent = p.concurrency(noRace)
 
 		if p.tests[dir] != nil {

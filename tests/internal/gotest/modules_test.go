@@ -152,24 +152,6 @@ func TestReleaseTestsFollowTheNoRaceList(t *testing.T) {
 	assert.Contains(t, commands[found.builds[library+"/tests/e2e/rabbitmq"]].Args, "-race")
 }
 
-func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
-	commands := func(p plan) (described []string) {
-		found, err := p.list("../../..")
-		require.NoError(t, err)
-		for _, cmd := range found.commands(nil, []string{library + "/uow", library + "/tests/e2e/inbox", library + "/router"}) {
-			args := slices.DeleteFunc(cmd.Args, func(arg string) bool {
-				return strings.HasPrefix(arg, "-p=") || strings.HasPrefix(arg, "-skip=")
-			})
-			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(args, " "), library, "."))
-		}
-		return described
-	}
-
-	const goTest = " go test -json -count=1 -shuffle=on "
-	assert.Equal(t, []string{"GOWORK=" + goTest + "./uow ./tests/e2e/inbox ./router"}, commands(core))
-	assert.ElementsMatch(t, []string{"GOWORK=off" + goTest + "./uow ./router", "GOWORK=" + goTest + "./tests/e2e/inbox"}, commands(extended))
-}
-
 func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {
 	assert.Subset(t, pathsOf(t, coreInCI, extended), pathsOf(t, core), ".ci/run runs every package of make test")
 	assert.Contains(t, pathsOf(t, core), library+"/uow")

@@ -14,8 +14,7 @@ type plan struct {
 	only    []string            // the tier's packages; default: all
 	exclude []string            // packages that run only in other tiers
 	tests   map[string][]string // further packages, of which only the listed tests run
-	noRace  []string            // packages built without the race detector, and with the workspace's versions
-	oldest  bool                // the library is tested with the versions in its go.mod instead of the workspace's
+	noRace  []string            // packages built without the race detector
 }
 
 var (
@@ -87,9 +86,9 @@ var (
 	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly}
 	extended = plan{
 		name: "make test-extended", skip: matchAny(releaseTests),
-		exclude: slices.Concat(coreOnly, releaseOnly), noRace: slices.Concat(noRace, raceBeforeRelease), oldest: true,
+		exclude: slices.Concat(coreOnly, releaseOnly), noRace: slices.Concat(noRace, raceBeforeRelease),
 	}
-	preRelease = plan{name: "make test-release", only: slices.Concat(releaseOnly, raceBeforeRelease), tests: releaseTests, noRace: noRace, oldest: true}
+	preRelease = plan{name: "make test-release", only: slices.Concat(releaseOnly, raceBeforeRelease), tests: releaseTests, noRace: noRace}
 
 	// plans has the values of the flag -tier.
 	plans = map[string]plan{"core": core, "core-in-ci": coreInCI, "extended": extended, "release": preRelease}

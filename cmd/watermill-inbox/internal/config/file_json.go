@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
 	"github.com/watermill-inbox/watermill-inbox/internal/textfile"

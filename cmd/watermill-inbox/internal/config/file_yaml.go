@@ -7,8 +7,9 @@ import (
 	"io"
 	"regexp"
 	"sort"
+	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // settingForm is the remedy for a line that is not a setting.
@@ -18,10 +19,7 @@ var (
 	errNotMapping     = errors.New("not a key-value pair; " + settingForm)
 	errSecondDocument = errors.New("start of a second YAML document; remove the --- line")
 
-	// yamlProblem captures the cause in an error of the decoder. It omits the name of an unknown anchor, which is a
-	// value that begins with * and may be a secret.
-	yamlProblem = regexp.MustCompile(`^(?:yaml: )?(?:line \d+: )?(unknown anchor|.*)`)
-	lineEnd     = regexp.MustCompile(`\r\n?|\n`)
+	lineEnd = regexp.MustCompile(`\r\n?|\n`)
 )
 
 // decodeYAML returns the top-level mapping of a YAML file.
@@ -89,7 +87,17 @@ func decodeDocument(text []byte) (*yaml.Node, error) {
 
 // syntaxError adds the remedies to an error of the decoder.
 func syntaxError(err error) error {
-	problem := yamlProblem.FindStringSubmatch(err.Error())[1]
+	problem := err.Error()
+	if loadErr, ok := errors.AsType[*yaml.LoadError](err); ok {
+		problem = loadErr.Message
+	}
+
+	// The anchor's name is omitted, because it is a value that begins with * and may be a secret.
+	const unknownAnchor = "unknown anchor"
+	if strings.HasPrefix(problem, unknownAnchor) {
+		problem = unknownAnchor
+	}
+
 	return fmt.Errorf("invalid YAML: %s; %s; use no tabs or non-breaking spaces, and put a value with special characters in single quotes; "+
 		"a JSON file needs a name that ends in .json",
 		problem, settingForm)

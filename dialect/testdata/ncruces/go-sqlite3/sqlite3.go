@@ -11,4 +11,6 @@ func (ErrorCode) Timeout() bool   { return false }
 // Error has a Code method that does not return int.
 type Error struct{ ErrorCode }
 
+func (e *Error) Error() string { return e.ErrorCode.Error() }
+
 func (e *Error) Code() ErrorCode { return e.ErrorCode }

@@ -1,5 +1,3 @@
-//go:build go1.27
-
 package mysqluow
 
 import (
@@ -10,10 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/drivertest"
 )
-
-func init() { forwarded = append(forwarded, drivertest.Name[driver.RowsColumnScanner](scanningRows{})) }
 
 // deadlockedRows scans the index of each column, and fails at the next row.
 type deadlockedRows struct{ driver.Rows }

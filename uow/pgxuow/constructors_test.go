@@ -1,6 +1,4 @@
-// Package pgx514 tests the constructors that pgx 5.14 adds. It is under testdata because it does not compile
-// with the library's version of pgx. TestConstructorsOfPgx514 and the matrix run it.
-package pgx514
+package pgxuow_test
 
 import (
 	"context"
@@ -29,7 +27,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+// This file tests pools from pgxpool.New2 and stdlib.OpenDB2.
 
 func newPool(t *testing.T, dsn string, opts pgx.ConnectOptions2) *pgxpool.Pool {
 	pool, err := pgxpool.New2(t.Context(), dsn, pgxpool.Options{Connection: opts})
@@ -195,23 +193,23 @@ func TestBorrowedConnectionDoesNotListen(t *testing.T) {
 	require.ErrorContains(t, b.(notify.Driver).Dedicated(t.Context(), func(notify.Conn) error { return nil }), "borrows its connections")
 }
 
-// atCommit is a tracer that is called before COMMIT is sent.
-type atCommit func()
+// commitTracer is a tracer that is called before COMMIT is sent.
+type commitTracer func()
 
-func (f atCommit) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+func (f commitTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
 	if query.SQL == "commit" {
 		f()
 	}
 	return ctx
 }
 
-func (atCommit) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (commitTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
 func TestCancellationDuringCommit(t *testing.T) {
 	commit := func(t *testing.T, opts pgx.ConnectOptions2) error {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		opts.Tracer = atCommit(cancel)
+		opts.Tracer = commitTracer(cancel)
 		work := uow.New(pgxuow.Pool(newPool(t, servicetest.PostgresDSN(t), opts)), dialect.Postgres)
 		return transact(ctx, work, "DECLARE slow CURSOR WITH HOLD FOR SELECT pg_sleep(60)::text") // runs at COMMIT
 	}
@@ -233,13 +231,13 @@ func TestCancellationDuringCommit(t *testing.T) {
 	})
 }
 
-// lossyConn drops the next write if drop is set.
-type lossyConn struct {
+// droppingConn drops the next write if drop is set.
+type droppingConn struct {
 	net.Conn
 	drop *atomic.Bool
 }
 
-func (c *lossyConn) Write(p []byte) (int, error) {
+func (c *droppingConn) Write(p []byte) (int, error) {
 	if c.drop.Swap(false) {
 		return len(p), nil
 	}
@@ -257,7 +255,7 @@ func TestHalfOpenConnectionIsClosed(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return &lossyConn{conn, &drop}, nil
+		return &droppingConn{conn, &drop}, nil
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

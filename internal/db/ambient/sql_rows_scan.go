@@ -1,5 +1,3 @@
-//go:build go1.27
-
 package ambient
 
 import (
@@ -13,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
-// Since Go 1.27, a driver can decode each column itself. This file passes that ability of the real driver on.
+// A driver can decode each column itself. This file passes that ability of the real driver on.
 //
 // The source is the real driver's result. If another statement needs the connection, Yield reads the rest of the
 // source into memory and closes it. A column is therefore decoded from the source before Yield, and from the stored
