@@ -70,17 +70,12 @@ func CheckSyntax(text []byte) error {
 		return err
 	}
 
-	// Offset counts the bytes that were read, including the offending one.
-	offset := max(int(syntax.Offset)-1, 0)
-	cause := syntax.Error()
-
-	// Package json would name the first byte of a longer character, such as 'â' for a typographic quote.
-	if r, size := utf8.DecodeRune(text[offset:]); size > 1 {
-		cause = fmt.Sprintf("invalid character %q", r)
-	}
+	// Offset counts the bytes that were read, including all bytes of the offending character.
+	_, size := utf8.DecodeLastRune(text[:syntax.Offset])
+	offset := int(syntax.Offset) - size
 
 	return fmt.Errorf("%s: %s; write one complete JSON value, with straight double quotes and without comments or trailing commas",
-		textfile.Position(text, offset), cause)
+		textfile.Position(text, offset), syntax.Error())
 }
 
 // isValidJSON also checks the encoding, because package json silently replaces invalid UTF-8.
