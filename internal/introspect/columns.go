@@ -70,6 +70,9 @@ type PGXColumn struct {
 	oid   uint32
 }
 
+// ErrNotPGX is returned by [ReadPGXColumn] for the rows of another driver.
+var ErrNotPGX = errors.New("does not belong to pgx")
+
 // ReadPGXColumn returns the decoder for the columns of rows that have the given database type name. The rows
 // can be wrapped or closed. No other code may use their connection during this call or [PGXColumn.Scan].
 func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
@@ -81,7 +84,7 @@ func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 	}
 
 	if !IsPGX(inner) {
-		return PGXColumn{}, fmt.Errorf("%T does not belong to pgx", rows)
+		return PGXColumn{}, fmt.Errorf("%T %w", rows, ErrNotPGX)
 	}
 
 	r := newFieldReader(inner)

@@ -87,6 +87,9 @@ func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any)
 	typeName := r.ColumnTypeDatabaseTypeName(i)
 	return r.scope.Session.WithIdleConn(func() error { // pgx's type map is not safe for concurrent use
 		column, err := introspect.ReadPGXColumn(inner, typeName)
+		if errors.Is(err, introspect.ErrNotPGX) { // the SQLite and MySQL drivers decode only what database/sql can
+			return convert(nil)
+		}
 		if err != nil {
 			return convert(err)
 		}
