@@ -155,9 +155,20 @@ func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	switch {
 	case flag.Value.Type() == "bool":
 		form = "true or false"
-	case errors.Is(err, strconv.ErrRange):
+	case isOutOfRange(err):
 		form = "an integer with fewer digits"
 	}
 
 	return cli.Usagef("%s is invalid; use %s", source, form)
+}
+
+// isOutOfRange reports whether err rejects an integer for its size. Package pflag omits that cause.
+func isOutOfRange(err error) bool {
+	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if !ok {
+		return false
+	}
+
+	_, err = strconv.ParseInt(invalid.GetValue(), 0, 0)
+	return errors.Is(err, strconv.ErrRange)
 }
