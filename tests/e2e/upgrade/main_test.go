@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -57,6 +58,9 @@ var (
 		if err != nil {
 			return "", err
 		}
+		if err := useCurrentSQLiteDriver(source); err != nil {
+			return "", err
+		}
 		return buildProbe("old", source)
 	})
 )
@@ -72,6 +76,16 @@ func extractOldRelease() (dir string, err error) {
 		return "", err
 	}
 	return dir, runIn(dir, "tar", "-xf", archive)
+}
+
+// useCurrentSQLiteDriver makes the release in source use this checkout's SQLite driver. Some rows do not record
+// whether a payload without bytes is nil or empty, and the driver's versions read those differently.
+func useCurrentSQLiteDriver(source string) error {
+	current, err := exec.Command("go", "list", "-m", "-f", "{{.Path}}@{{.Version}}", "modernc.org/sqlite").Output()
+	if err != nil {
+		return err
+	}
+	return runIn(filepath.Join(source, "cmd", "watermill-inbox"), "go", "mod", "edit", "-require", strings.TrimSpace(string(current)))
 }
 
 // buildProbe builds the CLI in source, with the probe's files laid over it.
