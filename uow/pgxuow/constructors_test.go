@@ -245,8 +245,7 @@ func (c *droppingConn) Write(p []byte) (int, error) {
 }
 
 func TestHalfOpenConnectionIsClosed(t *testing.T) {
-	defer func(interval time.Duration) { halfopen.Interval = interval }(halfopen.Interval)
-	halfopen.Interval = 500 * time.Millisecond
+	t.Parallel()
 
 	var drop atomic.Bool
 	var opts pgx.ConnectOptions2
