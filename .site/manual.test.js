@@ -46,7 +46,7 @@ function render(text) {
 test('the sidebar follows the index', () => {
   const docs = writeFiles({
     'README.md': '# Manual\n## Learn\n- [Retries](behavior/retries.md): when\n- [Examples](../examples)\n## Notes\nText',
-    'behavior/attempts.md': '# Retries',
+    'behavior/retries.md': '# Retries',
   })
 
   assert.deepEqual(readSidebar(docs), [
