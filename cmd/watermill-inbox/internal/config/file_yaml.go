@@ -17,7 +17,7 @@ const settingForm = `write one unindented setting per line, with an ordinary spa
 
 var (
 	errNotMapping     = errors.New("not a key-value pair; " + settingForm)
-	errSecondDocument = errors.New("start of a second YAML document; remove the line with --- or ...")
+	errSecondDocument = errors.New("start of a second YAML document; remove the --- or ... line")
 
 	lineEnd = regexp.MustCompile(`\r\n?|\n`)
 )
