@@ -70,8 +70,17 @@ type PGXColumn struct {
 	oid   uint32
 }
 
-// ErrNotPGX is returned by [ReadPGXColumn] for the rows of another driver.
-var ErrNotPGX = errors.New("does not belong to pgx")
+// ScansOnlyStandardTypes reports whether rows, which can be wrapped, belong to a driver whose ScanColumn is only a
+// faster way to the conversions of database/sql.
+func ScansOnlyStandardTypes(rows driver.Rows) bool {
+	for i := 0; i < maxConnWrappers && rows != nil; i++ {
+		if d := driverDeclaring(TypeOf(rows)); d == mysql || d == modernc {
+			return true
+		}
+		rows = wrappedRows(rows)
+	}
+	return false
+}
 
 // ReadPGXColumn returns the decoder for the columns of rows that have the given database type name. The rows
 // can be wrapped or closed. No other code may use their connection during this call or [PGXColumn.Scan].
@@ -84,7 +93,7 @@ func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 	}
 
 	if !IsPGX(inner) {
-		return PGXColumn{}, fmt.Errorf("%T %w", rows, ErrNotPGX)
+		return PGXColumn{}, fmt.Errorf("%T does not belong to pgx", rows)
 	}
 
 	r := newFieldReader(inner)

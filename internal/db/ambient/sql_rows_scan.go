@@ -80,16 +80,15 @@ func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any)
 	// Only pgx's decoding can be repeated for a stored value. It needs the connection, which WithIdleConn
 	// reserves. If DriverRows fails, inner is nil, and convert gets the error as its cause.
 	inner, err := introspect.DriverRows(r.origin)
-	if _, decodes := inner.(driver.RowsColumnScanner); !decodes || r.scope.Session == nil {
+	_, scansColumns := inner.(driver.RowsColumnScanner)
+	decodes := scansColumns && !introspect.ScansOnlyStandardTypes(inner)
+	if !decodes || r.scope.Session == nil {
 		return convert(err)
 	}
 
 	typeName := r.ColumnTypeDatabaseTypeName(i)
 	return r.scope.Session.WithIdleConn(func() error { // pgx's type map is not safe for concurrent use
 		column, err := introspect.ReadPGXColumn(inner, typeName)
-		if errors.Is(err, introspect.ErrNotPGX) { // the SQLite and MySQL drivers decode only what database/sql can
-			return convert(nil)
-		}
 		if err != nil {
 			return convert(err)
 		}
