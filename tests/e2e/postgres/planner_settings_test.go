@@ -48,7 +48,7 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 		inboxstore.Envelope{Consumer: "billing", Envelope: envelope("now", -time.Hour)})
 	require.NoError(t, err)
 
-	_, err = out.AppendOwn(t.Context(), envelope("later", time.Hour))
+	_, err = out.AppendOwn(t.Context(), envelope("later", time.Hour), envelope("repeated", time.Hour))
 	require.NoError(t, err)
 
 	_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until)
@@ -84,7 +84,7 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 		"a lease":            takeLease("new", inbox.Fresh),
 		"an expired lease":   takeLease("expired", inbox.Fresh),
 		"an unexpired lease": takeLease("leased", inbox.InFlight),
-		"a duplicate":        func(ctx context.Context) (any, error) { return out.Append(ctx, envelope("later", time.Hour)) },
+		"a duplicate":        func(ctx context.Context) (any, error) { return out.Append(ctx, envelope("repeated", time.Hour)) },
 		"an inbox Cancel":    func(ctx context.Context) (any, error) { return in.Cancel(ctx, "billing", "later") },
 		"an outbox Cancel":   func(ctx context.Context) (any, error) { return out.Cancel(ctx, "orders", "later") },
 		"a failed Cancel": func(ctx context.Context) (any, error) {
