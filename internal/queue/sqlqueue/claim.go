@@ -131,6 +131,10 @@ func (q *Queue) newRow(r *claimColumns, leaseToken string) *queue.Row {
 		due:            r.due,
 	}
 
+	// The message now owns the payload. A driver can scan into the bytes that its destination already has, as
+	// ncruces/go-sqlite3 does, so the next row would overwrite it.
+	r.payload = nil
+
 	row := &queue.Row{
 		Lease:      queue.Lease{Seq: columns.Seq, Receipt: leaseToken},
 		Attempt:    *r.attempt,
