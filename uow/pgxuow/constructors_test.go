@@ -193,23 +193,11 @@ func TestBorrowedConnectionDoesNotListen(t *testing.T) {
 	require.ErrorContains(t, b.(notify.Driver).Dedicated(t.Context(), func(notify.Conn) error { return nil }), "borrows its connections")
 }
 
-// commitTracer is a tracer that is called before COMMIT is sent.
-type commitTracer func()
-
-func (f commitTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
-	if query.SQL == "commit" {
-		f()
-	}
-	return ctx
-}
-
-func (commitTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
-
 func TestCancellationDuringCommit(t *testing.T) {
 	commit := func(t *testing.T, opts pgx.ConnectOptions2) error {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		opts.Tracer = commitTracer(cancel)
+		opts.Tracer = atCommit(cancel)
 		work := uow.New(pgxuow.Pool(newPool(t, servicetest.PostgresDSN(t), opts)), dialect.Postgres)
 		return transact(ctx, work, "DECLARE slow CURSOR WITH HOLD FOR SELECT pg_sleep(60)::text") // runs at COMMIT
 	}
