@@ -132,7 +132,7 @@ DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 -- name: bury
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
                           idempotency_key, finished_at, must_run, digest, ordering_key, content_type, source, occurred_at)
-VALUES ($1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, now(), true, $10::bigint, $11::text, $12::text, $13::text,
+VALUES ($1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, now(), true, CAST($10 AS bigint), $11::text, $12::text, $13::text,
         timestamptz 'epoch' + $14::bigint * interval '1 microsecond')
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata = excluded.metadata, last_error = excluded.last_error,

@@ -11,7 +11,7 @@ SELECT consumer, message_id, payload, metadata FROM inbox_stored WHERE seq = $1:
 --
 -- Arguments: $1 sequence number, $2 digest.
 -- name: set_digest
-UPDATE inbox_stored SET digest = $2::bigint WHERE seq = $1::bigint;
+UPDATE inbox_stored SET digest = CAST($2 AS bigint) WHERE seq = $1::bigint;
 
 -- Returns a page of dead rows in the order of their deaths. Columns: time of death, sequence number,
 -- and whether the row lacks a digest.

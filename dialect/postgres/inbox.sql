@@ -4,6 +4,9 @@
 -- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p'
 -- (processed), 'a' (accepted and not yet processed) or 'l' (being handled under a lease). Other
 -- files also write this table; ../tables.go lists all statements that use it.
+--
+-- Every statement converts a digest with CAST. Some drivers write arguments into the SQL text, where
+-- the operator :: would apply before the minus sign, and overflow for the lowest digest.
 
 -- Inserts the inbox row of a message, unless the consumer already has a row with the same message
 -- ID or idempotency key. The first result column is 'fresh' if the row was inserted. Otherwise it
@@ -29,13 +32,13 @@
 -- name: begin
 WITH {bound}, staged AS (
     INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
-    SELECT $2, $3, $4, $5, $6::bigint FROM bound
+    SELECT $2, $3, $4, $5, CAST($6 AS bigint) FROM bound
     ON CONFLICT DO NOTHING
     RETURNING 1
 )
 SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
             ELSE (SELECT CASE WHEN {same_message g} THEN m.state::text END
-                  FROM inbox_messages AS m, {by_index}, (SELECT $4::text AS tenant_id, $5::text AS idempotency_key, $6::bigint AS digest) AS g
+                  FROM inbox_messages AS m, {by_index}, (SELECT $4::text AS tenant_id, $5::text AS idempotency_key, CAST($6 AS bigint) AS digest) AS g
                   WHERE m.consumer = $2 AND m.message_id BETWEEN $3 AND $3 ORDER BY m.message_id LIMIT 1) END,
        CASE WHEN set_config('lock_timeout', before, true) IS NOT NULL THEN current_schemas(false)::text END
 FROM bound;

@@ -47,5 +47,5 @@ WHERE seq = $1::bigint;
 -- that has none, or NULL.
 -- name: record
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $4::bigint * interval '1 microsecond',
-    digest = coalesce(digest, $5::bigint)
+    digest = coalesce(digest, CAST($5 AS bigint))
 WHERE consumer = $1::text AND message_id = $2::text AND state::text = $3::text;

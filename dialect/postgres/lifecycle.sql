@@ -76,7 +76,7 @@ UPDATE inbox_stored
 SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key = $5::text, metadata = $6::text,
     last_error = $7::text, rejections = $8::int, due_at = now() + $9::bigint * interval '1 microsecond',
     finished_at = CASE WHEN $3::text = 'dead' THEN now() END, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
-    digest = $10::bigint, must_run = must_run OR $3::text = 'dead',
+    digest = CAST($10 AS bigint), must_run = must_run OR $3::text = 'dead',
     expired_leases = CASE WHEN $3::text <> 'dead' THEN expired_leases END,
     first_expired_at = CASE WHEN $3::text <> 'dead' THEN first_expired_at END,
     last_expired_at = CASE WHEN $3::text <> 'dead' THEN last_expired_at END
@@ -151,7 +151,7 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
 --   $9  digest or NULL
 -- name: replace_message
 UPDATE inbox_stored AS o
-SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text, digest = $9::bigint
+SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text, digest = CAST($9 AS bigint)
 WHERE o.consumer = $1::text AND o.message_id = $2::text AND ($8::boolean OR o.payload <> $4::bytea) AND NOT ({edited o});
 
 -- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
@@ -187,7 +187,7 @@ DELETE FROM inbox_stored WHERE seq = $1::bigint;
 -- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6 digest.
 -- name: move_record
 UPDATE inbox_stored
-SET message_id = $2::text, idempotency_key = $3::text, metadata = $4::text, last_error = $5::text, digest = $6::bigint
+SET message_id = $2::text, idempotency_key = $3::text, metadata = $4::text, last_error = $5::text, digest = CAST($6 AS bigint)
 WHERE seq = $1::bigint;
 
 -- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,

@@ -176,7 +176,7 @@ SELECT {use_indexes};
 --   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
 --   $9   whether to reclaim expired leases on rows without an ordering key
 --   $10  byte limit
---   $11  the mark: a sequence number below which the key scan ignores rows, or -2^63 for none
+--   $11  the mark: a sequence number below which the key scan ignores rows, or a negative number for none
 --
 -- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
 -- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The

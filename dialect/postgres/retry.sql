@@ -42,7 +42,7 @@ INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_e
                           ordering_key, due_at, content_type, source, occurred_at, digest)
 SELECT $1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::int, $8::text, $9::text,
        $10::text, now() + $11::bigint * interval '1 microsecond', $12::text, $13::text,
-       timestamptz 'epoch' + $14::bigint * interval '1 microsecond', $15::bigint
+       timestamptz 'epoch' + $14::bigint * interval '1 microsecond', CAST($15 AS bigint)
 WHERE NOT EXISTS (SELECT FROM updated)
 ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -165,7 +165,7 @@ WHERE consumer = $1::text AND message_id = $2::text AND left(ordering_key, lengt
 --   $9  digest or NULL
 -- name: behind
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, digest)
-VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text, $9::bigint)
+VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text, CAST($9 AS bigint))
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no

@@ -74,7 +74,7 @@ FROM (SELECT json_agg(json_build_array(seq, '', message_id,
 -- name: append_one_binary
 WITH {bound}, fresh AS (
     INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
-    SELECT 'a', $12::text, g.id, g.tenant, g.key, $13::bigint
+    SELECT 'a', $12::text, g.id, g.tenant, g.key, CAST($13 AS bigint)
     FROM bound, (SELECT $3::text AS id, $4::text AS tenant, $5::text AS key) AS g
     WHERE {is_new $12::text}
     ON CONFLICT DO NOTHING
@@ -86,7 +86,7 @@ WITH {bound}, fresh AS (
            'epoch'::timestamptz + $10::bigint * interval '1 microsecond',
            coalesce('epoch'::timestamptz + $11::bigint * interval '1 microsecond',
                     least('epoch'::timestamptz + $10::bigint * interval '1 microsecond', now())),
-           $13::bigint
+           CAST($13 AS bigint)
     FROM fresh
     {or_replace}
 )
@@ -241,7 +241,7 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --   $10  byte limit
 --   $11  queue name
 --   $12  topic, or '' for any
---   $13  the mark, or -2^63 for none
+--   $13  the mark, or a negative number for none
 --
 -- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
 -- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
