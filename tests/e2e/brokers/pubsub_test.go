@@ -74,7 +74,8 @@ var fakePubSubs sync.Map
 func (f *fakePubSub) React(request any) (handled bool, response any, err error) {
 	switch request := request.(type) {
 	case *pubsubpb.AcknowledgeRequest:
-		for _, id := range request.AckIds {
+		for _, ackID := range request.AckIds {
+			id, _, _ := strings.Cut(ackID, ":") // pstest appends the number of the delivery to the message ID
 			f.acked.Store([2]string{request.Subscription, id}, true)
 		}
 
