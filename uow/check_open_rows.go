@@ -9,7 +9,7 @@ import (
 )
 
 // MixesRows reports whether the PostgreSQL driver mistakes the remainder of an unclosed result set
-// for the response to the next statement, as older versions of lib/pq do. With such a driver, the
+// for the response to the next statement, as bun's pgdriver does. With such a driver, the
 // next user of the transaction gets no rows and does not see the errors of its statements.
 //
 // MixesRows runs the test on a connection from the pool and then discards that connection.

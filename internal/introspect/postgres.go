@@ -48,13 +48,8 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 	defer recoverAsUnreadable(&err, conn)
 
 	r := newFieldReader(conn)
-	pidField := "pid"
-	if _, missing := r.lookup(pidField); missing {
-		pidField = "processID" // older versions
-	}
-
 	c := &PostgresConn{
-		PID:    uint32(r.int(pidField)),
+		PID:    uint32(r.int("pid")),
 		Socket: fieldAs[net.Conn](r, libPQ.socketPath),
 		Reader: fieldAs[*bufio.Reader](r, "buf"),
 	}

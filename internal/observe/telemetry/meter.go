@@ -14,7 +14,6 @@ import (
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
-	"go.opentelemetry.io/otel/metric/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
@@ -33,8 +32,6 @@ type meter struct {
 	counters         []metric.Int64Counter // optionsFor starts their series at 0
 	durations        []Duration            // Timed asks whether any of them is recorded
 	optionsByValue   sync.Map              // value of the label → *attributeOptions
-
-	placeholderProvider metric.MeterProvider // set if the application has installed no provider yet
 
 	maxLabelValues int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
 	addMu          sync.Mutex // guards valueCount, and additions to optionsByValue
@@ -64,14 +61,6 @@ func newMeter(provider metric.MeterProvider, label string) *meter {
 	m := &meter{Meter: orGlobal(provider).Meter(Scope), label: label}
 	if named, ok := provider.(routerProvider); ok {
 		m.routerAttributes = []attribute.KeyValue{attribute.String("router", named.name)}
-		provider = named.provider
-	}
-
-	// Until the application installs a provider, OpenTelemetry returns a placeholder of this private type, which
-	// forwards to the provider that is installed later. enabledFunc uses it to skip measurements until then.
-	provider = orGlobal(provider)
-	if TypeName(provider) == "global.meterProvider" {
-		m.placeholderProvider = provider
 	}
 
 	return m
@@ -97,7 +86,7 @@ func (m *meter) attributes(extra ...attribute.KeyValue) metric.MeasurementOption
 func (m *meter) newCounter(name, unit, description string) Counter {
 	instrument, _ := m.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
 	m.counters = append(m.counters, instrument)
-	return Counter{meter: m, instrument: instrument, enabled: m.enabledFunc(instrument)}
+	return Counter{meter: m, instrument: instrument, enabled: instrument.Enabled}
 }
 
 // newDuration creates a histogram, and registers it so that Timed considers it.
@@ -108,33 +97,9 @@ func (m *meter) newDuration(name, description string) Duration {
 		metric.WithExplicitBucketBoundaries(buckets...),
 	)
 
-	d := Duration{meter: m, instrument: instrument, enabled: m.enabledFunc(instrument)}
+	d := Duration{meter: m, instrument: instrument, enabled: instrument.Enabled}
 	m.durations = append(m.durations, d)
 	return d
-}
-
-// enabledFunc returns a function that reports whether the instrument's measurements are recorded.
-// Instruments have an Enabled method only since OpenTelemetry 1.40, and requiring that version
-// would break services with an older SDK.
-func (m *meter) enabledFunc(instrument any) func(context.Context) bool {
-	if withEnabled, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
-		return withEnabled.Enabled
-	}
-
-	// Without that method, measurements start to count once a provider has replaced the placeholder.
-	if m.placeholderProvider != nil {
-		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholderProvider }
-	}
-
-	// The provider is the application's choice. Only a no-op provider is known to record nothing, and it is recognized
-	// by the types of its instruments.
-	recorded := true
-	switch instrument.(type) {
-	case noop.Int64Counter, noop.Float64Histogram:
-		recorded = false
-	}
-
-	return func(context.Context) bool { return recorded }
 }
 
 // optionsFor returns the attribute options for value, the name of a consumer or topic, and caches them on first use.
