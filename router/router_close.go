@@ -101,7 +101,7 @@ func newStoppedHandler() *message.Handler {
 
 	// The handler never receives a message, so it needs no logger, name, topic or function.
 	spare := message.NewDefaultRouter(nil)
-	stopped := spare.AddNoPublisherHandler("", "", noSubscriber{}, nil)
+	stopped := spare.AddConsumerHandler("", "", noSubscriber{}, nil)
 	_ = spare.Run(ctx) // returns immediately, and cannot fail
 
 	return stopped

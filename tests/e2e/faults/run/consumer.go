@@ -157,7 +157,7 @@ func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber
 
 	r.AddMiddleware(s.observed)
 
-	r.AddNoPublisherHandler(billing, s.queues()[billing], subscriber, s.byHand(s.inbox, billing, func(ctx context.Context, msg *message.Message) error {
+	r.AddConsumerHandler(billing, s.queues()[billing], subscriber, s.byHand(s.inbox, billing, func(ctx context.Context, msg *message.Message) error {
 		msg.SetContext(ctx)
 		answers, err := s.bill(msg)
 		if err != nil {
