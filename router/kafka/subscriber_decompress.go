@@ -18,7 +18,7 @@ const decompressedFetchBytes = maxDecompressedBytes / 4
 var errBufferFull = errors.New("the buffer of decompressed records is full")
 
 // limitedDecompressor rejects batches while the client's buffer is full. franz-go then keeps the partition's earlier
-// batches, and fetches the others again.
+// batches, and fetches the others again after its retry backoff, which is at most 5 seconds by default.
 //
 // It wraps franz-go's default decompressor, inner. Rejecting is only the last resort: [member.poll] also lowers the
 // size of the fetches with takeFetchSize, so that the buffer rarely fills.

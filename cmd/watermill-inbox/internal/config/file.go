@@ -49,7 +49,7 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]fileSetting, error)
 		return nil, cli.Usagef("%s: %w", path, err)
 	}
 
-	// The YAML decoder reads most JSON, but neither the escape \/ nor an escaped surrogate pair.
+	// The YAML decoder reads most JSON, but not an escaped surrogate pair.
 	decode := decodeYAML
 	if strings.EqualFold(filepath.Ext(path), ".json") {
 		decode = decodeJSON
