@@ -1,14 +1,17 @@
 package pgxuow_test
 
 import (
+	"context"
 	"database/sql"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/db/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
@@ -30,6 +33,12 @@ func TestC14_EveryDriverCanListen(t *testing.T) {
 	}
 
 	for _, b := range beginners {
-		listen(t, b, requireInterruptible(t))
+		listen(t, b, func(ctx context.Context, conn notify.Conn) {
+			ctx, cancel := context.WithCancel(ctx)
+			time.AfterFunc(time.Millisecond, cancel)
+
+			_, err := conn.Wait(ctx)
+			require.Error(t, err)
+		})
 	}
 }
