@@ -160,6 +160,10 @@ func (c *settingsCell) openUnitOfWork() *uow.UnitOfWork {
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { require.NoError(c.t, db.Close()) })
 
+	// Make transactions wait in the pool. The driver waits for SQLite's lock by the fake clock, which stands still while
+	// any goroutine waits for a mutex. Watermill and database/sql can hold a mutex during that wait, so the test could hang.
+	db.SetMaxOpenConns(1)
+
 	return uow.New(uow.SQL(db), dialect.SQLite)
 }
 
@@ -311,6 +315,9 @@ func (c *settingsCell) accept(store *inboxstore.Store, ids ...string) {
 			Envelope: outboxstore.Envelope{Message: msg},
 		})
 	}
+
+	// The store may have another pool, which must not compete with the router for SQLite's lock; see openUnitOfWork.
+	synctest.Wait()
 
 	_, err := store.AcceptOwn(c.t.Context(), envelopes...)
 	require.NoError(c.t, err)
