@@ -45,6 +45,11 @@ var conditions = []condition{
 	{name: "unknown_consumer", prepare: func(f *fixture) {
 		f.grow(history, small, neighbor)
 		f.exec(f.analyze)
+
+		// Both measurements must follow an earlier run, because its deleted rows stay in the indexes. Many stay if
+		// another test has a write transaction open, in any database of the server.
+		f.grow(history, small, subject)
+		warmUp(f)
 	}},
 	{name: "fresh_statistics", prepare: func(*fixture) {}, fresh: true},
 	{name: "throttled_empty_statistics", throttled: true, prepare: func(f *fixture) {
