@@ -36,8 +36,8 @@ type sharing struct {
 
 func newSharing(t *testing.T) *sharing {
 	s := &sharing{bench: newBench(t)}
-	// Make transactions wait in the pool. The driver waits for SQLite's lock by the fake clock, so synctest.Wait would
-	// return before such a transaction has begun.
+	// Make transactions wait in the pool. The driver waits for SQLite's lock by the fake clock, so synctest.Wait could
+	// return before such a transaction has begun, even if the lock is free by then.
 	s.db.SetMaxOpenConns(1)
 	s.bench.cfg.Consumer = consumerNamed("consumer")
 	s.cfg = middleware.SharedConfig{

@@ -45,9 +45,6 @@ var conditions = []condition{
 	{name: "unknown_consumer", prepare: func(f *fixture) {
 		f.grow(history, small, neighbor)
 		f.exec(f.analyze)
-
-		// Both measurements must follow an earlier run, because its deleted rows stay in the indexes. Many stay if
-		// another test has a write transaction open, in any database of the server.
 		f.grow(history, small, subject)
 		warmUp(f)
 	}},
@@ -68,6 +65,9 @@ func analyzeOneRow(f *fixture) {
 
 // warmUp makes a Postgres connection cache the plan of each statement. The other databases cache no
 // plan that depends on the size of a table.
+//
+// It also leaves deleted rows in the indexes, so that the first measurement reads such rows as the second does. Postgres
+// retains many of them while another test has a write transaction open, in any database of the server.
 func warmUp(f *fixture) {
 	if f.name == postgres.name {
 		count := f.meter.count
