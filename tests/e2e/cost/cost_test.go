@@ -45,8 +45,6 @@ var conditions = []condition{
 	{name: "unknown_consumer", prepare: func(f *fixture) {
 		f.grow(history, small, neighbor)
 		f.exec(f.analyze)
-		f.grow(history, small, subject)
-		warmUp(f)
 	}},
 	{name: "fresh_statistics", prepare: func(*fixture) {}, fresh: true},
 	{name: "throttled_empty_statistics", throttled: true, prepare: func(f *fixture) {
@@ -65,9 +63,6 @@ func analyzeOneRow(f *fixture) {
 
 // warmUp makes a Postgres connection cache the plan of each statement. The other databases cache no
 // plan that depends on the size of a table.
-//
-// It also leaves deleted rows in the indexes, so that the first measurement reads such rows as the second does. Postgres
-// retains many of them while another test has a write transaction open, in any database of the server.
 func warmUp(f *fixture) {
 	if f.name == postgres.name {
 		count := f.meter.count
