@@ -95,7 +95,11 @@ func TestB6_CountWaitsForAFullPool(t *testing.T) {
 			return errDown
 		}
 
+		// database/sql gives a free connection to a random waiter. The router's queries at startup must therefore
+		// finish first, so that the handler's goroutine is the only waiter.
 		b := a.start()
+		synctest.Wait()
+
 		m := b.push(msg("a"))
 		advance(100 * time.Second)
 		require.True(t, b.acked(m))
