@@ -81,9 +81,9 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 			for _, c := range conditions {
 				// MySQL takes statistics when it creates a table.
 				if c.name != "no_statistics" || d.name != mysql.name {
-					on := d
+					on := isolated(d)
 					if c.throttled {
-						on = withThrottleTables(d)
+						on = withThrottleTables(on)
 					}
 					r.runOn(t, on, c.name, func(f *fixture) { measure(f, c, r) })
 				}

@@ -55,6 +55,15 @@ var (
 	}
 )
 
+// isolated returns d with a separate server for each Postgres database. An open write transaction in any database of
+// a server retains the rows that the operations delete, and later operations would read those rows.
+func isolated(d database) database {
+	if d.name == postgres.name {
+		d.create = servicetest.IsolatedPostgresDSN
+	}
+	return d
+}
+
 var tables = []string{
 	"inbox_messages", "inbox_stored", "inbox_failures", "inbox_schema_attempts", "inbox_schema_activity", "inbox_schema_pauses",
 	"outbox_messages", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers", "inbox_stored_overruns",

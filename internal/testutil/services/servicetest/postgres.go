@@ -25,6 +25,13 @@ func PostgresDSN(t testing.TB) string {
 	return withDatabase(superuser, newDatabase(t, superuser, emptyTemplate))
 }
 
+// IsolatedPostgresDSN is like [PostgresDSN], but the database has a server to itself. Use it if transactions in other
+// databases would change the test's result. Unlike [PrivatePostgres], it does not skip a short run.
+func IsolatedPostgresDSN(t testing.TB) string {
+	t.Helper()
+	return private(t, "postgres", services.PostgresVariable).URL
+}
+
 const emptyTemplate = "template1"
 
 // newDatabase copies a template, and drops the copy when t ends.

@@ -31,6 +31,7 @@ func PgBouncerDSN(t testing.TB) (direct, through string) {
 // statements: PgBouncer 1.18 can crash if a connection closes during a cancel request.
 func PrivatePgBouncerDSN(t testing.TB) (direct, through string) {
 	t.Helper()
+	testutil.Extended(t)
 	superuser := address(t, services.PostgresVariable)
 	pooler := private(t, "pgbouncer", services.PgBouncerVariable)
 	name := newDatabase(t, superuser, emptyTemplate)
@@ -95,12 +96,14 @@ func MySQLDSN(t testing.TB) string {
 // PrivatePostgres starts a separate Postgres that the test may stop, kill and restart. Startup takes a few seconds.
 func PrivatePostgres(t testing.TB) *services.Server {
 	t.Helper()
+	testutil.Extended(t)
 	return private(t, "postgres", services.PostgresVariable)
 }
 
 // PrivateRabbitMQ starts a separate RabbitMQ that the test may stop, kill and restart. Startup takes about ten seconds.
 func PrivateRabbitMQ(t testing.TB) *services.Server {
 	t.Helper()
+	testutil.Extended(t)
 	return private(t, "rabbitmq", services.AMQPVariable)
 }
 
@@ -115,6 +118,8 @@ var shared struct {
 // [VerifyTestMain], which stops it.
 func SharedRabbitMQ(t testing.TB) *services.Server {
 	t.Helper()
+	testutil.Extended(t)
+
 	shared.Lock()
 	t.Cleanup(shared.Unlock)
 	if shared.running == nil {
@@ -138,7 +143,6 @@ func private(t testing.TB, name, variable string) *services.Server {
 func start(t testing.TB, name, variable string) *services.Running {
 	t.Helper()
 
-	testutil.Extended(t)
 	address(t, variable) // skip in a run without servers, which must stay fast
 
 	options := services.Options{Only: []string{name}, Private: true}
@@ -148,7 +152,7 @@ func start(t testing.TB, name, variable string) *services.Running {
 
 	running, err := services.Start(context.Background(), options)
 	if err != nil && strings.Contains(os.Getenv(services.ExternalVariable), name) {
-		t.Skipf("%s is a server of yours, and none can be started for this test to stop: %v", variable, err)
+		t.Skipf("%s is a server of yours, and this test cannot start a separate one: %v", variable, err)
 	}
 
 	require.NoError(t, err)
