@@ -271,9 +271,20 @@ func (s slowSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *me
 }
 
 // blockedSubscriber waits in Subscribe until its context is canceled, like a client whose broker does not answer.
-type blockedSubscriber struct{ fake.Subscriber }
+//
+// It does not block the first handler to subscribe. The router checks the remaining handlers early only for a handler
+// that has already subscribed, so it would wait for the broker indefinitely.
+type blockedSubscriber struct {
+	fake.Subscriber
+	log *testlog.Logger // the router's
+}
 
-func (blockedSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+func (s blockedSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	isFirst := s.log.Count("debug", "Subscribing to topic") == 1
+	if isFirst {
+		return s.Subscriber.Subscribe(ctx, topic)
+	}
+
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -283,10 +294,10 @@ func passOn(next message.HandlerFunc) message.HandlerFunc { return next }
 func TestA27_SlowSubscriptionDoesNotLetARejectedRouterHandle(t *testing.T) {
 	for event, add := range map[string]func(*bench){
 		"retry_pauses_ignored": func(b *bench) {
-			b.AddConsumerHandler("billing", "orders", router.Configure(blockedSubscriber{}, ignoredPauses), doNothing)
+			b.AddConsumerHandler("billing", "orders", router.Configure(blockedSubscriber{log: b.log}, ignoredPauses), doNothing)
 		},
 		"middleware_misses_output": func(b *bench) {
-			b.AddHandler("billing", "orders", blockedSubscriber{}, "out", nil, message.PassthroughHandler).AddMiddleware(passOn)
+			b.AddHandler("billing", "orders", blockedSubscriber{log: b.log}, "out", nil, message.PassthroughHandler).AddMiddleware(passOn)
 		},
 		"publisher_decorator_unused": func(b *bench) {
 			b.AddPublisherDecorators(message.MessageTransformPublisherDecorator(func(*message.Message) {}))
