@@ -73,7 +73,7 @@ func warmUp(f *fixture) {
 }
 
 func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
-	for _, d := range []database{postgres, sqlite, mysql} {
+	for _, d := range []database{dedicatedPostgres(), sqlite, mysql} {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 
@@ -81,9 +81,9 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 			for _, c := range conditions {
 				// MySQL takes statistics when it creates a table.
 				if c.name != "no_statistics" || d.name != mysql.name {
-					on := isolated(d)
+					on := d
 					if c.throttled {
-						on = withThrottleTables(on)
+						on = withThrottleTables(d)
 					}
 					r.runOn(t, on, c.name, func(f *fixture) { measure(f, c, r) })
 				}

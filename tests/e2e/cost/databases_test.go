@@ -55,12 +55,11 @@ var (
 	}
 )
 
-// isolated returns d with a separate server for each Postgres database. An open write transaction in any database of
-// a server retains the rows that the operations delete, and later operations would read those rows.
-func isolated(d database) database {
-	if d.name == postgres.name {
-		d.create = servicetest.IsolatedPostgresDSN
-	}
+// dedicatedPostgres is like postgres, with a separate server for each database. An open write transaction in any
+// database of a server retains the rows that the operations delete, and later operations would read those rows.
+func dedicatedPostgres() database {
+	d := postgres
+	d.create = servicetest.DedicatedPostgresDSN
 	return d
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 
@@ -25,11 +26,21 @@ func PostgresDSN(t testing.TB) string {
 	return withDatabase(superuser, newDatabase(t, superuser, emptyTemplate))
 }
 
-// IsolatedPostgresDSN is like [PostgresDSN], but the database has a server to itself. Use it if transactions in other
-// databases would change the test's result. Unlike [PrivatePostgres], it does not skip a short run.
-func IsolatedPostgresDSN(t testing.TB) string {
+// DedicatedPostgresDSN is like [PostgresDSN], but starts a server for this one database. Use it if transactions in
+// other databases would change the test's result. If the run uses an external server, so does DedicatedPostgresDSN.
+func DedicatedPostgresDSN(t testing.TB) string {
 	t.Helper()
+	if isPostgresExternal() {
+		return PostgresDSN(t)
+	}
 	return private(t, "postgres", services.PostgresVariable).URL
+}
+
+// isPostgresExternal reports whether the run uses a Postgres that package services has not started.
+func isPostgresExternal() bool {
+	// The variable is unset if that package has started no server at all.
+	external, ours := os.LookupEnv(services.ExternalVariable)
+	return !ours || strings.Contains(external, "postgres")
 }
 
 const emptyTemplate = "template1"

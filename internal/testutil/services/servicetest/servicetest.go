@@ -152,7 +152,7 @@ func start(t testing.TB, name, variable string) *services.Running {
 
 	running, err := services.Start(context.Background(), options)
 	if err != nil && strings.Contains(os.Getenv(services.ExternalVariable), name) {
-		t.Skipf("%s is a server of yours, and this test cannot start a separate one: %v", variable, err)
+		t.Skipf("%s is a server of yours, and none can be started for this test to stop: %v", variable, err)
 	}
 
 	require.NoError(t, err)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"os"
-	"strings"
 	"sync"
 	"testing"
 
@@ -33,8 +31,7 @@ func (tmpl *Template) IsolatedCopy(t testing.TB) string {
 
 	superuser := address(t, services.PostgresVariable)
 
-	// The variable is unset if package services has not started the servers.
-	if external, ours := os.LookupEnv(services.ExternalVariable); ours && !strings.Contains(external, "postgres") {
+	if !isPostgresExternal() {
 		requireCleanup(t)
 		templates.start.Do(func() {
 			templates.isolated, templates.startErr = services.Start(context.Background(), services.Options{Only: []string{"postgres"}, Private: true})
