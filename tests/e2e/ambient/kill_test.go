@@ -86,12 +86,20 @@ func runChild() {
 
 	var writes atomic.Int64
 	r.AddConsumerHandler("billing", "orders", queue, failing(func(ctx context.Context, order string) error {
-		err := charge(ctx, order)
-		if err == nil && writes.Add(1) == last {
+		if err := charge(ctx, order); err != nil {
+			return err
+		}
+
+		count := writes.Add(1)
+		if count == last {
 			fmt.Println("written")
+		}
+
+		// Later writes wait for the kill too. Otherwise they could leave too few orders for the next process.
+		if last > 0 && count >= last {
 			time.Sleep(patience)
 		}
-		return err
+		return nil
 	}))
 
 	go func() { log.Fatal(r.Run(context.Background())) }()
