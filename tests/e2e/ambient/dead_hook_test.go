@@ -252,7 +252,8 @@ func TestB6_B14_StatementTimeoutIsOneFailure(t *testing.T) {
 		var runs atomic.Int32
 
 		slow := func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+			// Postgres ignores a cancellation that arrives before it has read the statement.
+			ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 			defer cancel()
 			return db.exec(ctx, "SELECT pg_sleep(5)")
 		}

@@ -114,11 +114,11 @@ func TestE11_WaitingMessageIsNotLoggedAsHung(t *testing.T) {
 }
 
 // startLeased starts a leased handler that runs until it is canceled or released, and returns its context.
-func (a *app) startLeased(store func(), release <-chan struct{}) context.Context {
+func (a *app) startLeased(lease time.Duration, store func(), release <-chan struct{}) context.Context {
 	var running atomic.Pointer[context.Context]
 	a.sub.Mode = router.Leased
-	a.sub.Lease = time.Second
-	a.cfg.Accepted.Lease = time.Second
+	a.sub.Lease = lease
+	a.cfg.Accepted.Lease = lease
 
 	a.handler = func(m *message.Message) error {
 		ctx := m.Context()
@@ -146,7 +146,7 @@ func TestA15_TakeoverCancelsStoredHandler(t *testing.T) {
 			onSQL(t, func(t *testing.T, a *app) {
 				a.cfg.Accepted.MinRetry = time.Millisecond
 				a.cfg.Accepted.MaxRetry = 10 * time.Millisecond
-				ctx := a.startLeased(func() { a.storeAs(kind, msg("a")) }, nil)
+				ctx := a.startLeased(time.Second, func() { a.storeAs(kind, msg("a")) }, nil)
 
 				for table, token := range map[string]string{"inbox_stored": "lease_token", "inbox_messages": "receipt"} {
 					_, err := a.db.Exec("UPDATE " + table + " SET " + token + " = 'other' WHERE " + token + " IS NOT NULL")
@@ -167,7 +167,8 @@ func TestA15_LockedRowIsNoTakeover(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 
-		ctx := a.startLeased(func() { a.accept(msg("a")) }, release)
+		// The first lease must outlast a slow database, until the transaction below has locked the row.
+		ctx := a.startLeased(4*time.Second, func() { a.accept(msg("a")) }, release)
 		tx, err := a.db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 
@@ -208,7 +209,7 @@ func TestA20_InterruptedMessageGoesBehindOtherKeys(t *testing.T) {
 					var hung atomic.Bool
 					a.sub.Mode = mode
 					a.cfg.Accepted.Workers = 1
-					a.cfg.CloseTimeout = 500 * time.Millisecond
+					a.cfg.CloseTimeout = 2 * time.Second // also limits the release, for which a slow database needs time
 
 					// The release skips a row that the handler's rollback has not unlocked yet. Its lease must then expire.
 					a.cfg.Accepted.Lease = deadline / 2
