@@ -39,6 +39,7 @@ type deliverer struct {
 	telemetry       *queue.Telemetry
 	watchdog        *watchdog
 	subscriptionCtx context.Context // canceled when the subscription ends
+	routerIsEnding  func() bool     // reports whether the router has begun to end the subscription
 	routerInterrupt <-chan struct{} // closed when the router stops waiting for handlers
 	workerSlots     chan struct{}   // limits the concurrent deliveries of both queues
 	out             chan *message.Message
@@ -235,7 +236,7 @@ func (d *deliverer) finishDelivery(
 		return d.handleAck(claim, state, row)
 	case state.NackedForPause.Load():
 		return queue.Released()
-	case d.subscriptionCtx.Err() != nil:
+	case d.subscriptionCtx.Err() != nil, d.routerIsEnding():
 		handlerCanceled := handlerStarted && (ctx.Err() != nil || d.isRouterInterrupted())
 		claim.interrupted.Store(handlerCanceled)
 		return queue.Released()

@@ -29,6 +29,8 @@ type subscription struct {
 	cancel       context.CancelFunc // cancels ctx, and so interrupts running handlers
 	cancelStored context.CancelFunc // ends only the subscription to stored messages
 
+	stopRequested <-chan struct{} // closed when Watermill stops the handler
+
 	in       <-chan *message.Message // from the handler's subscriber
 	storedIn <-chan *message.Message // from the inbox; nil unless plan.receivesStored
 	out      chan *message.Message   // to Watermill, which runs the handler
@@ -247,7 +249,7 @@ func (s *subscription) reportEnd(ctx context.Context, cause string) {
 // the handler's name and subscriber. It reads the names of both from the message's context, and calls [handler.setUp],
 // which sets s.plan.
 //
-// If the setup fails, setUpAtFirstMessage requeues the message, starts the router's shutdown and returns false.
+// If the setup fails, setUpAtFirstMessage starts the router's shutdown, requeues the message and returns false.
 func (s *subscription) setUpAtFirstMessage(msg *message.Message) bool {
 	hasPlan := s.plan.mode != ""
 	if hasPlan {
@@ -263,9 +265,9 @@ func (s *subscription) setUpAtFirstMessage(msg *message.Message) bool {
 	s.warningPolicy = s.router.warningPolicyForNewHandler()
 
 	if err := s.setUp(s.ctx, spec); err != nil {
-		s.requeue(msg)
 		s.router.recordFailure(err)
 		s.router.beginClosing()
+		s.requeue(msg) // an inbox subscriber would count an earlier nack as a failure
 		return false
 	}
 

@@ -62,6 +62,12 @@ func (s *subscription) offerEnding() <-chan struct{} {
 	return s.ending
 }
 
+// isEnding reports whether the router is closing, the handler was stopped, or the subscription is ending for another
+// reason. It implements [broker.Handshake.IsEnding].
+func (s *subscription) isEnding() bool {
+	return s.router.isClosing() || isClosed(s.stopRequested) || isClosed(s.ending)
+}
+
 // hasInboxSubscriber reports whether the handler's subscriber is or contains an inbox subscriber. Unlike
 // Traits.ReadsInbox, it is also true behind a wrapper that the router cannot inspect. The caller holds h.router.mu.
 func (h *handler) hasInboxSubscriber() bool {

@@ -42,3 +42,13 @@ func EndingIn(ctx context.Context) <-chan struct{} {
 	}
 	return nil
 }
+
+// IsEndingIn returns a function that reports whether the router has begun to end the subscription. From then on, the
+// router nacks the messages that their handler has not received. Those nacks can precede both the signal of [EndingIn]
+// and the cancellation of ctx. Without a router, the function reports false.
+func IsEndingIn(ctx context.Context) func() bool {
+	if h := handshakeIn(ctx); h != nil && h.IsEnding != nil {
+		return h.IsEnding
+	}
+	return func() bool { return false }
+}
