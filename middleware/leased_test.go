@@ -374,6 +374,8 @@ func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.False(t, inbox.Transient(err), "%v", err)
 		b.requireRows(t)
+
+		synctest.Wait() // a ping from the timeout may still be opening the database, which the cleanup removes
 	})
 }
 

@@ -95,6 +95,8 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, inbox.ErrInterrupted)
 		b.requireEffects(t)
+
+		synctest.Wait() // a ping from the timeout may still be opening the database, which the cleanup removes
 	})
 }
 
