@@ -67,6 +67,41 @@ func TestA20_UnhandledStoredMessageHasNotFailed(t *testing.T) {
 	}
 }
 
+// The router nacks only the messages of its own subscriptions, so any other nack during a shutdown is a failure.
+func TestA20_NackOfAHandlersOwnSubscriptionStillFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		_, err := b.inbox.AcceptOwn(t.Context(), billingEnvelope("a"))
+		require.NoError(t, err)
+
+		own, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Logger: b.log})
+		require.NoError(t, err)
+
+		queue := fake.NewQueue(1, 1)
+		queue.Send("order")
+
+		b.AddConsumerHandler("relay", "orders", queue, func(msg *message.Message) error {
+			messages, err := own.Subscribe(msg.Context(), "billing")
+			if err != nil {
+				return err
+			}
+			accepted := <-messages
+
+			time.Sleep(5 * time.Second) // the router begins to close
+			accepted.Nack()
+			<-accepted.Context().Done()
+
+			return own.Close()
+		})
+
+		stop, err := startInBubble(t, b.Router)
+		require.NoError(t, err)
+		require.NoError(t, stop())
+
+		assert.True(t, b.log.Has("error", "inbox_message_rejected"), b.log)
+	})
+}
+
 func billingEnvelope(id string) inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}}
 }

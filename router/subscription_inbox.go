@@ -62,8 +62,20 @@ func (s *subscription) offerEnding() <-chan struct{} {
 	return s.ending
 }
 
+// offerIsEnding lets an inbox subscriber tell the router's nacks at a shutdown from failures. It implements
+// [broker.Handshake.IsEnding].
+//
+// A call after subscribeStored comes from a subscription that a handler has opened with its message's context. The
+// router nacks none of its messages, so the result then always reports false.
+func (s *subscription) offerIsEnding() func() bool {
+	if isClosed(s.prepared) {
+		return func() bool { return false }
+	}
+	return s.isEnding
+}
+
 // isEnding reports whether the router is closing, the handler was stopped, or the subscription is ending for another
-// reason. It implements [broker.Handshake.IsEnding].
+// reason.
 func (s *subscription) isEnding() bool {
 	return s.router.isClosing() || isClosed(s.stopRequested) || isClosed(s.ending)
 }

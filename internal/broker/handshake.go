@@ -30,8 +30,8 @@ type Handshake struct {
 	OnInboxSettings func(own InboxSettings) (InboxSettings, error)
 	// Ending is called by an inboxstore.Subscriber when it subscribes; see [EndingIn].
 	Ending func() <-chan struct{}
-	// IsEnding is called by an inboxstore.Subscriber after a nack; see [IsEndingIn].
-	IsEnding func() bool
+	// IsEnding is called by an inboxstore.Subscriber when it subscribes; see [IsEndingIn].
+	IsEnding func() (isEnding func() bool)
 	// InboxPlan is called by an inboxstore.Subscriber for each delivery; see [InboxPlanIn].
 	InboxPlan func() InboxPlan
 	// Claims receives the queues of an inboxstore.Subscriber, for the router's readiness check; see [ClaimsIn].

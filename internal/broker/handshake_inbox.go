@@ -48,7 +48,7 @@ func EndingIn(ctx context.Context) <-chan struct{} {
 // and the cancellation of ctx. Without a router, the function reports false.
 func IsEndingIn(ctx context.Context) func() bool {
 	if h := handshakeIn(ctx); h != nil && h.IsEnding != nil {
-		return h.IsEnding
+		return h.IsEnding()
 	}
 	return func() bool { return false }
 }
