@@ -105,25 +105,37 @@ func (s *session) navigate(step func()) {
 	}, testutil.Within(patience))
 }
 
+// depart runs a script that leaves the page, and waits for the next page.
+func (s *session) depart(script string) {
+	s.t.Helper()
+	s.navigate(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, patience)
+		defer cancel()
+
+		// If the next page arrives before the script's result, Chromium reports an error instead of the result.
+		_, err := chromedp.Run(ctx, chromedp.Evaluate[bool](script+"; true"))
+		if err != nil {
+			require.ErrorContains(s.t, err, "Inspected target navigated or closed")
+		}
+	})
+}
+
 // visit opens a page of the console.
 func (s *session) visit(path string) {
 	s.t.Helper()
-	s.navigate(func() { ask[string](s.person, fmt.Sprintf(`location.href = %q`, s.url+path)) })
+	s.depart(fmt.Sprintf(`location.href = %q`, s.url+path))
 }
 
 // choose clicks the first button or link whose text starts with label, and waits for the next page.
 func (s *session) choose(label string) {
 	s.t.Helper()
-	s.navigate(func() {
-		found := ask[bool](s.person, fmt.Sprintf(`{
-			const control = [...document.querySelectorAll("main button, main a")].find(c => c.textContent.startsWith(%q));
-			control?.click();
-			control !== undefined
-		}`, label))
-		if !found {
-			require.Failf(s.t, "missing control", "no %q in: %s", label, s.shown())
-		}
-	})
+
+	control := fmt.Sprintf(`[...document.querySelectorAll("main button, main a")].find(c => c.textContent.startsWith(%q))`, label)
+	if ask[bool](s.person, control+` === undefined`) {
+		require.Failf(s.t, "missing control", "no %q in: %s", label, s.shown())
+	}
+
+	s.depart(control + `.click()`)
 }
 
 // fill replaces the text of a field.
@@ -156,7 +168,7 @@ func (s *session) reload() {
 // back presses Back. If the browser then offers to send a form again, back accepts.
 func (s *session) back() {
 	s.t.Helper()
-	s.navigate(func() { ask[bool](s.person, `history.back(); true`) })
+	s.depart(`history.back()`)
 
 	if strings.HasPrefix(ask[string](s.person, `location.href`), "chrome-error:") {
 		s.reload()
