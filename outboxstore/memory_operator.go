@@ -51,12 +51,12 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 	var stats Stats
 	for _, row := range m.rows {
 		switch {
-		case row.openTx != nil: // an open transaction has inserted the row, or is completing it
+		case row.state == Leased: // also while an open transaction is completing the row
+			stats.Leased++
+		case row.openTx != nil: // the row's insert has not committed
 		case row.state == Pending:
 			stats.Pending++
 			stats.OldestAge = max(stats.OldestAge, time.Since(row.due)) // negative, and so ignored, until the row is due
-		case row.state == Leased:
-			stats.Leased++
 		case row.state == Dead:
 			stats.Dead++
 		}

@@ -85,6 +85,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B4_AcceptedMessageIsHandledOnce", run: acceptedMessageIsHandledOnce},
 		{name: "B4_TwoStoresOnOneUnitOfWork", run: twoStoresOnOneUnitOfWork},
 		{name: "B4_FenceHidesTheRow", run: fenceHidesTheRow},
+		{name: "B4_FencedMessageCountsAsRunning", run: fencedMessageCountsAsRunning, omit: singleWriter},
 		{name: "B4_FenceInABatch", run: fenceInABatch},
 		{name: "B4_OldAndNewLeaseInABatch", run: oldAndNewLeaseInABatch},
 		{name: "B4_StaleHolderCannotCommit", run: staleHolderCannotCommit},

@@ -326,6 +326,25 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
+// A message counts as running until its handler's transaction commits, although that transaction has locked its row.
+func fencedMessageCountsAsRunning(t *testing.T, b *storedBench) {
+	b.accept(t, inboxEnvelope("a"))
+	messages, _ := subscribe(t, b.StoredStore, fastPolling())
+	msg := awaitDelivery(t, messages)
+	defer msg.Ack()
+
+	var whileRunning inboxstore.Stored
+	outcome, err := b.handle(b.StoredStore, deliveredKey(t, msg), func(context.Context) (err error) {
+		whileRunning, err = b.Stored(t.Context(), consumer)
+		return err
+	})
+
+	require.NoError(t, err)
+	require.Equal(t, inbox.Fresh, outcome)
+	require.Equal(t, inboxstore.Stored{Leased: 1}, whileRunning)
+	b.requireStored(t, inboxstore.Stored{})
+}
+
 // One TryBeginBatch call can mix broker deliveries and durable inbox deliveries. It returns one
 // outcome for each.
 func fenceInABatch(t *testing.T, b *storedBench) {
