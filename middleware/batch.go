@@ -275,22 +275,43 @@ func (b *batcher) stopWaitingForMore() {
 	}
 }
 
+// discardStopSignal drops a pending signal of stopWaitingForMore, which refers to messages that no longer wait.
+func (b *batcher) discardStopSignal() {
+	select {
+	case <-b.stopWaiting:
+	default:
+	}
+}
+
 // runLeader is the leader's goroutine. It handles batches until the queue is empty; enqueue then starts a new leader.
 func (b *batcher) runLeader() {
-	hasLeftovers := false
-	for {
-		if !hasLeftovers { // the messages that the previous batch has left behind do not wait again
-			b.waitForMore()
-		}
+	for !b.resignIfIdle() {
+		b.waitForMore()
 
-		var batch []*member
-		batch, hasLeftovers = b.dequeueBatch()
-		if batch == nil {
-			return
+		// The messages that a batch leaves behind do not wait again.
+		for hasLeftovers := true; hasLeftovers; {
+			var batch []*member
+			batch, hasLeftovers = b.dequeueBatch()
+			if batch != nil {
+				b.handleBatch(batch)
+			}
 		}
-
-		b.handleBatch(batch)
 	}
+}
+
+// resignIfIdle clears b.hasLeader if the queue is empty, and reports whether it did. The leader must then exit, because
+// the next call of enqueue starts another. Both steps share the lock, so a message that arrives later gets its full wait.
+func (b *batcher) resignIfIdle() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if len(b.waiting) > 0 {
+		return false
+	}
+
+	b.discardStopSignal()
+	b.hasLeader = false
+	return true
 }
 
 // waitForMore gives an incomplete batch up to cfg.Wait to fill. The wait ends early if the queue has a full batch or
@@ -314,19 +335,13 @@ func (b *batcher) waitForMore() {
 
 // dequeueBatch removes the next batch from the queue, in subscription order. A message that has failed
 // before forms a batch of one, so that it cannot roll back other messages. more reports whether
-// messages remain in the queue. If the queue is empty, dequeueBatch returns nil and clears b.hasLeader. The leader
-// must then exit, because the next call of enqueue starts another.
+// messages remain in the queue. The batch is nil if every queued message has been canceled.
 func (b *batcher) dequeueBatch() (batch []*member, more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	select {
-	case <-b.stopWaiting: // discard the signal, which refers to the messages taken now
-	default:
-	}
-
+	b.discardStopSignal()
 	if len(b.waiting) == 0 {
-		b.hasLeader = false
 		return nil, false
 	}
 
