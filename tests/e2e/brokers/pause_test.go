@@ -25,7 +25,9 @@ func TestF1_TransportsOutlastAPause(t *testing.T) {
 
 	running.Go(func() {
 		t.Run("sql with a Joiner", func(t *testing.T) {
-			s := newService(t, "sql", transports["sql"].start(t), ackTimeout, 2)
+			// A joined handler that misses this deadline has failed, so it leaves time for a slow database.
+			const ackDeadline = 10 * time.Second
+			s := newService(t, "sql", transports["sql"].start(t), ackDeadline, 2)
 			// the topic must be in the service's database
 			s.address = s.dsn
 			s.config.Joiner = joinSQL
