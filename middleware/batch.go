@@ -275,14 +275,6 @@ func (b *batcher) stopWaitingForMore() {
 	}
 }
 
-// discardStopSignal drops a pending signal of stopWaitingForMore, which refers to messages that no longer wait.
-func (b *batcher) discardStopSignal() {
-	select {
-	case <-b.stopWaiting:
-	default:
-	}
-}
-
 // runLeader is the leader's goroutine. It handles batches until the queue is empty; enqueue then starts a new leader.
 func (b *batcher) runLeader() {
 	for !b.resignIfIdle() {
@@ -309,7 +301,6 @@ func (b *batcher) resignIfIdle() bool {
 		return false
 	}
 
-	b.discardStopSignal()
 	b.hasLeader = false
 	return true
 }
@@ -324,6 +315,10 @@ func (b *batcher) waitForMore() {
 
 	b.mu.Lock()
 	n := len(b.waiting)
+	select {
+	case <-b.stopWaiting: // discard an earlier signal, because n shows whether its reason still holds
+	default:
+	}
 	b.mu.Unlock()
 
 	if n == 0 || n >= b.cfg.MaxMessages {
@@ -340,7 +335,6 @@ func (b *batcher) dequeueBatch() (batch []*member, more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	b.discardStopSignal()
 	if len(b.waiting) == 0 {
 		return nil, false
 	}
