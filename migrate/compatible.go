@@ -14,8 +14,9 @@ import (
 
 // These are the compatible migrations that add columns.
 const (
-	digestsFile   = "00012_digests_and_consumers.sql"
-	successesFile = "00013_unrecorded_successes.sql"
+	digestsFile     = "00012_digests_and_consumers.sql"
+	successesFile   = "00013_unrecorded_successes.sql"
+	hookRecordsFile = "00014_stored_successes.sql"
 )
 
 // applyCompatible applies the migrations that follow the conversion. Services can be running, so an ALTER TABLE waits

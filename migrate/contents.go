@@ -74,9 +74,13 @@ func readMigrations(d dialect.Dialect) (migrations []migrationContents, err erro
 			m.hasOtherStatements = false
 		}
 
-		// It only adds this column. MySQL's file builds that statement from a string, which addStatements cannot read.
-		if file == successesFile {
+		// These only add columns. MySQL's files build that statement from a string, which addStatements cannot read.
+		switch file {
+		case successesFile:
 			m.newColumns = []tableColumn{{table: d.Names().Failures, name: "had_success"}}
+			m.hasOtherStatements = false
+		case hookRecordsFile:
+			m.newColumns = []tableColumn{{table: d.Names().Inbox, name: "had_success"}, {table: d.Names().Inbox, name: "hook_skipped"}}
 			m.hasOtherStatements = false
 		}
 

@@ -64,7 +64,7 @@ func (n Needs) tables(d dialect.Dialect) (tables []table) {
 	add(names.Version, readOnly, "version")
 
 	if n.Inbox {
-		add(names.Inbox, onMessages, "consumer message_id tenant_id idempotency_key state recorded_at receipt lease_until digest", onMySQL("owner"))
+		add(names.Inbox, onMessages, "consumer message_id tenant_id idempotency_key state recorded_at receipt lease_until digest had_success hook_skipped", onMySQL("owner"))
 		add(names.Stored, onMessages, queueColumns, "consumer stripped expired_leases first_expired_at last_expired_at digest must_run", onMySQL("lane"))
 		add(names.Failures, onMessages, "consumer message_id topic attempts last_error first_failed_at last_failed_at must_run had_success")
 		if needsHelperTables {
