@@ -45,6 +45,7 @@ package dialect
 //		failures.sql: dead_errors, failing_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres)
 //		find.sql: find_holder, find_message
+//		hook_records.sql: mark_hook_record, read_hook_records
 //		ignored.sql: delete_ignored_inbox_rows (sqlite3), drop_ignored (postgres, mysql)
 //		inbox.sql: begin (postgres), exists, faults (postgres, mysql), find_first, find_first_keyless (mysql), has_own_rows (postgres), has_tenant_keys, redirecting_trigger (postgres)
 //		inbox_cancel.sql: record
@@ -109,9 +110,10 @@ package dialect
 //		bulk.sql: forget_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_open
 //		database.sql: notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failure_count, failures, forget, had_success, set_had_success, uncount, uncount_last
+//		dead.sql: fail (mysql), failure_count, failures, forget, had_success, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
+//		hook_records.sql: read_hook_records
 //		ignored.sql: drop_ignored (postgres, mysql), read_history
 //		inbox_cancel.sql: cancel (mysql)
 //		inbox_erase.sql: delete_failures, find_messages, scan_failures

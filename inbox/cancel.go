@@ -12,4 +12,7 @@ type ChangeResult struct {
 	InTime bool
 	// State is the state of the message after the call. It is empty if the message was not found.
 	State State
+	// Succeeded reports that a cancellation is too late because the message's leased handler has
+	// already succeeded. That success has not committed, so State is still unfinished.
+	Succeeded bool
 }

@@ -22,7 +22,7 @@ import (
 // skipIfCompensated returns the outcome for a key whose inbox row has just been inserted. For the duplicate of a
 // compensated message, it deletes that row again, and adds the original to opts.Firsts.
 func (s *sqlDedup) skipIfCompensated(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (inbox.Outcome, error) {
-	if !delivery.FromContext(ctx).HasDeadHook(key.Consumer) {
+	if !delivery.FromContext(ctx).ChecksHookRecords(key.Consumer) {
 		return inbox.Fresh, nil
 	}
 
@@ -40,7 +40,7 @@ func (s *sqlDedup) skipIfCompensated(ctx context.Context, key inbox.Key, opts de
 
 // skipCompensatedInBatch is like skipIfCompensated, for the Fresh keys of a batch.
 func (s *sqlDedup) skipCompensatedInBatch(ctx context.Context, b *keyBatch, opts delivery.BeginOptions) error {
-	if !delivery.FromContext(ctx).HasDeadHook(b.keys[0].Consumer) {
+	if !delivery.FromContext(ctx).ChecksHookRecords(b.keys[0].Consumer) {
 		return nil
 	}
 

@@ -72,7 +72,7 @@ func (d *memoryDedup) isReplay(claim *rowClaim) bool {
 // undoInsertIfCompensated deletes the inbox row that the caller has just inserted for key, if the handler has a dead
 // hook and key duplicates a compensated message. It then returns that message, and otherwise nil.
 func (d *memoryDedup) undoInsertIfCompensated(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) *ident.Compensated {
-	if !delivery.FromContext(ctx).HasDeadHook(key.Consumer) {
+	if !delivery.FromContext(ctx).ChecksHookRecords(key.Consumer) {
 		return nil
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file implements leased mode for a Memory. In that mode a handler runs outside a transaction, so no row lock
@@ -93,6 +94,17 @@ func (m memoryProtocol) CompleteLease(ctx context.Context, key inbox.Key, lease 
 
 		// The retention of a processed message is measured from this time.
 		row.recordedAt = time.Now()
+	})
+}
+
+// StoreSuccess implements [storeapi.Leases]. A Memory stores the success like a committed dead hook.
+func (m memoryProtocol) StoreSuccess(ctx context.Context, key inbox.Key) error {
+	if err := m.Validate(); err != nil {
+		return err
+	}
+	return m.dedup.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
+		_, err := m.tryBegin(ctx, hookKeyOf(key), delivery.BeginOptions{})
+		return err
 	})
 }
 

@@ -290,8 +290,10 @@ func (m memoryProtocol) Bury(ctx context.Context, d inbox.Dead, details delivery
 		return err
 	}
 
-	if opts.DeadHook(ctx) != nil {
-		if err := m.retries.requireNoSuccess(d, opts); err != nil {
+	if opts.Lease.Receipt != "" {
+		key := inbox.Key{Consumer: d.Consumer, MessageID: cmp.Or(opts.MessageID, d.MessageID)}
+		release := func(ctx context.Context) error { return m.ReleaseLease(ctx, key, opts.Lease) }
+		if err := m.retries.work.Do(uow.Detach(ctx), release); err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
 			return err
 		}
 	}

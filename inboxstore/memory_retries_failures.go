@@ -105,7 +105,6 @@ func (rs *memoryRetries) countFailure(ctx context.Context, f delivery.Failure, o
 // caller holds the lock.
 func (rs *memoryRetries) noteFailure(ctx context.Context, f delivery.Failure, opts callOptions) {
 	id := messageIdentity(f.Consumer, f.MessageID)
-	rs.noteSuccess(id, opts)
 
 	if mayHaveBacklogKey(ctx, f, opts) {
 		rs.records.clearBacklogKey(id)
@@ -122,27 +121,6 @@ func (rs *memoryRetries) noteFailure(ctx context.Context, f delivery.Failure, op
 	if row := rs.dedup.rows[id]; !claim.inRetryQueue && row != nil && row.isAccepted() {
 		row.accepted.mustRun = true
 	}
-}
-
-// noteSuccess is like [sqlFailures.noteSuccess]. The caller holds the lock.
-func (rs *memoryRetries) noteSuccess(id identity, opts callOptions) {
-	if known := rs.records.failures[id]; opts.HadSuccess && known != nil {
-		known.hadSuccess = true
-	}
-}
-
-// requireNoSuccess is like [sqlFailures.requireNoSuccess].
-func (rs *memoryRetries) requireNoSuccess(d inbox.Dead, opts callOptions) error {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-
-	for _, id := range opts.countedIDs(d) {
-		if known := rs.records.failures[messageIdentity(d.Consumer, id)]; known != nil && known.hadSuccess {
-			return delivery.ErrHadSuccess
-		}
-	}
-
-	return nil
 }
 
 // refreshIfAlreadyStored returns an error if a failure must not be counted, because the broker has redelivered a
@@ -173,7 +151,6 @@ func (rs *memoryRetries) refreshIfAlreadyStored(opts callOptions) error {
 	known := rs.records.retryingOrDead(id)
 	err := r.requireCountable(known)
 	if !opts.CountsInAdvance && errors.Is(err, delivery.ErrAlreadyStored) {
-		rs.noteSuccess(id, opts)
 		r.inheritKey(known)
 		rs.enqueue(r)
 	}

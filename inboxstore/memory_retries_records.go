@@ -32,8 +32,7 @@ type memoryRecords struct {
 // memoryFailure is the failure count of a message.
 type memoryFailure struct {
 	Failing
-	mustRun    bool // one of the failures was the handler's
-	hadSuccess bool // see [delivery.Details.HadSuccess]
+	mustRun bool // one of the failures was the handler's
 }
 
 // memoryRetry is a broker's message in a retry queue of a Memory.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
@@ -30,6 +32,9 @@ import (
 //
 // If different messages have the ID, Cancel applies to the one that is accepted, running or processed,
 // or else to the one that is retrying. The other one is not canceled, and ends as a dead letter.
+//
+// It is too late to cancel a message whose leased handler has succeeded, even if that success has
+// not committed and the message waits for another run. The result then has Succeeded set.
 //
 // A running, dead, processed or unknown message is not changed, and the result has its state. A
 // message that a [Subscriber] has claimed is not running until its delivery starts. A handler's
@@ -173,6 +178,7 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 	// one, the function sets lockTimeoutErr and calls try once more, only to read the state. That call reports the
 	// state if the message is no longer changeable, and otherwise returns lockTimeoutErr.
 	var lockTimeoutErr error
+	var stateBefore inbox.State
 	try := func() error {
 		return s.db.Do(ctx, func(ctx context.Context) error {
 			c, err := s.facts.readMessage(ctx, r.consumer, r.id)
@@ -201,6 +207,7 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 				return lockTimeoutErr
 			}
 
+			stateBefore = state
 			result = r.changedResult(state)
 			return s.withLockWait(ctx, s.dedup.lockWait, func() error { return s.applyChange(ctx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
@@ -211,6 +218,10 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 		// A handler may have claimed and locked the row, so read the state again. This try writes nothing.
 		lockTimeoutErr = err
 		err = try()
+	}
+
+	if errors.Is(err, delivery.ErrHadSuccess) {
+		return inbox.ChangeResult{State: stateBefore, Succeeded: true}, nil
 	}
 
 	var late tooLateError
@@ -267,6 +278,10 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 	// first, and the same order prevents deadlocks. It is skipped if there is no count, because deleting a missing
 	// row would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.failure != nil {
+		// An earlier release has stored successes in the failure count.
+		if err := s.requireNoSuccess(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
+			return err
+		}
 		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {
 			return err
 		}
@@ -308,7 +323,31 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 		}
 	}
 
+	// A run stores its success before it releases the message, so the locks make this check final.
+	key := inbox.Key{
+		Consumer:       c.consumer,
+		MessageID:      ident.MessageIDOfRow(c.id, row.origin),
+		Tenant:         row.Tenant,
+		IdempotencyKey: row.IdempotencyKey,
+	}
+	if err := s.requireNoSuccess(ctx, key); err != nil {
+		return err
+	}
+
 	return s.markCanceled(ctx, c, row.Seq, row.digest)
+}
+
+// requireNoSuccess returns [delivery.ErrHadSuccess] if the leased handler of a message has succeeded. A cancellation
+// would hide the effect of its remote call.
+func (s *sqlOperator) requireNoSuccess(ctx context.Context, key inbox.Key) error {
+	succeeded, err := s.dedup.hasSucceeded(ctx, key)
+	if err != nil {
+		return err
+	}
+	if succeeded {
+		return delivery.ErrHadSuccess
+	}
+	return nil
 }
 
 // reserveKey inserts an inbox row for key, which is one of the keys under which the message id is deduplicated. That
@@ -361,10 +400,13 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 	}
 }
 
-// requireInTime converts a result that is too late to a tooLateError.
+// requireInTime converts a result that is too late to the error that rolls the cancellation back.
 func requireInTime(result inbox.ChangeResult, err error) error {
 	if err != nil {
 		return err
+	}
+	if result.Succeeded {
+		return delivery.ErrHadSuccess
 	}
 	if !result.InTime {
 		return tooLateError(result.State)

@@ -313,9 +313,7 @@ func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error)
 // discardDead deletes those of the rows that are still dead. It wakes no subscriber, because dead messages block no
 // others.
 func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, _, err := s.changeInPages(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
-		return queryConsumers(ctx, s.db, "discard_dead", seqList(page...))
-	})
+	changed, _, err := s.changeInPages(ctx, seqs, s.retries.transitions.discard)
 	return changed, err
 }
 

@@ -55,11 +55,12 @@ func (r Retention) failureCountAge() time.Duration {
 
 // sqlRetention deletes the rows whose retention has expired.
 type sqlRetention struct {
-	db      *sqlrun.Runner // the store's statements
-	sql     *sqlrun.Runner // purge.sql
-	dedup   *sqlDedup
-	history *activity.History
-	series  purge.Series // where the next chunk of each kind starts
+	db          *sqlrun.Runner // the store's statements
+	sql         *sqlrun.Runner // purge.sql
+	dedup       *sqlDedup
+	transitions *transitions
+	history     *activity.History
+	series      purge.Series // where the next chunk of each kind starts
 
 	// purgeNumbers deletes used row numbers from the table in which MySQL allocates them. It is sqlrun.NoStatement on
 	// other databases.
@@ -76,12 +77,13 @@ type sqlRetention struct {
 	digests digestBackfill
 }
 
-func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, history *activity.History) *sqlRetention {
+func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, transitions *transitions, history *activity.History) *sqlRetention {
 	statements := sqlrun.New(db.Work(), purge.File)
 	s := &sqlRetention{
 		db:           db,
 		sql:          statements,
 		dedup:        dedup,
+		transitions:  transitions,
 		history:      history,
 		purgeNumbers: db.FirstAvailable("purge_numbers"),
 		relatedStatements: []string{
@@ -226,7 +228,7 @@ func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Dura
 // of the same messages. A dead message that was later redelivered and processed still has a dead
 // row. Without the inbox row, that dead row could be replayed and processed a second time.
 func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int64, error) {
-	keys, err := s.deleteInboxRows(ctx, c)
+	keys, successes, err := s.deleteInboxRows(ctx, c)
 	if err != nil {
 		return 0, err
 	}
@@ -234,7 +236,7 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	// A deleted row is protected if a stored message with another ID still needs it to be recognized as a duplicate.
 	// The statement that deletes the rows cannot see that, so the protected ones are inserted again.
 	last := len(keys) < c.Limit
-	if err := s.restoreProtected(ctx, keys, last); err != nil {
+	if err := s.restoreProtected(ctx, keys, successes, last); err != nil {
 		return 0, err
 	}
 
@@ -247,15 +249,27 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	return int64(len(keys)), nil
 }
 
-// deleteInboxRows deletes a chunk of inbox rows and returns their keys.
-func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
-	// DeleteAndScan reads each deleted row into row, and then calls collect.
+// deleteInboxRows deletes a chunk of inbox rows and returns their keys. successes has those of them that are hook
+// records with a stored success.
+func (s *sqlRetention) deleteInboxRows(
+	ctx context.Context,
+	c *purge.Chunk,
+) (keys []inbox.Key, successes map[inbox.Key]hookOutcome, err error) {
+	// DeleteAndScan reads each deleted row into these variables, and then calls collect.
 	var row scannedKey
-	dest := []any{&row.consumer, &row.messageID, &row.tenant, &row.idempotencyKey, &row.digest}
-	collect := func(purge.Cursor) { keys = append(keys, row.key()) }
+	var hadSuccess, hookSkipped bool
+	dest := []any{&row.consumer, &row.messageID, &row.tenant, &row.idempotencyKey, &row.digest, &hadSuccess, &hookSkipped}
+
+	successes = map[inbox.Key]hookOutcome{}
+	collect := func(purge.Cursor) {
+		keys = append(keys, row.key())
+		if hadSuccess {
+			successes[row.key()] = hookOutcome{compensated: !hookSkipped, succeeded: true}
+		}
+	}
 
 	_, err = c.DeleteAndScan(ctx, s.sql, "delete_inbox", nil, dest, collect)
-	return keys, err
+	return keys, successes, err
 }
 
 // scannedKey receives the columns of an inbox row that identify its message.
@@ -330,11 +344,11 @@ func inboxRowList(keys []inbox.Key) string {
 }
 
 // purgeStored deletes or strips a chunk of expired rows of inbox_stored, and returns their number. statement selects
-// and locks the rows, and args are its arguments after the cursor.
+// and locks the rows. Its arguments after the cursor are their state and args.
 //
 // A message is reported as canceled or erased for as long as its inbox row exists, and only the stored row has that
 // fact. Such a row is therefore stripped of its content instead of deleted. It is deleted together with the inbox row.
-func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statement string, args ...any) (int64, error) {
+func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statement, state string, args ...any) (int64, error) {
 	var toStrip, toDelete []int64
 	var mustRemain int64 // positive if the row that was just read must be stripped
 	collect := func(row purge.Cursor) {
@@ -346,7 +360,7 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statemen
 	}
 
 	// DeleteAndScan only runs the statement and advances the cursor. The statement deletes nothing.
-	n, err := c.DeleteAndScan(ctx, s.sql, statement, append([]any{c.From.Seq}, args...), []any{&mustRemain}, collect)
+	n, err := c.DeleteAndScan(ctx, s.sql, statement, append([]any{c.From.Seq, state}, args...), []any{&mustRemain}, collect)
 	if err != nil {
 		return 0, err
 	}
@@ -357,10 +371,15 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statemen
 		}
 	}
 
-	if len(toDelete) > 0 {
-		if _, err := s.sql.Exec(ctx, "delete_expired", seqList(toDelete...)); err != nil {
-			return 0, err
-		}
+	switch {
+	case len(toDelete) == 0:
+	case state == storedDead:
+		_, err = s.transitions.discard(ctx, toDelete)
+	default:
+		_, err = s.sql.Exec(ctx, "delete_expired", seqList(toDelete...))
+	}
+	if err != nil {
+		return 0, err
 	}
 
 	return n, nil

@@ -44,8 +44,14 @@ type protectedKeyCache struct {
 }
 
 // restoreProtected inserts the protected rows among the purged inbox rows again, in the purge's transaction. It
-// caches the protected keys for the next call, for at most a minute, unless endsSeries is set.
-func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, endsSeries bool) error {
+// caches the protected keys for the next call, for at most a minute, unless endsSeries is set. successes is from
+// [sqlRetention.deleteInboxRows].
+func (s *sqlRetention) restoreProtected(
+	ctx context.Context,
+	purged []inbox.Key,
+	successes map[inbox.Key]hookOutcome,
+	endsSeries bool,
+) error {
 	// The cache is emptied here and refilled below, so that an early return leaves no outdated keys behind.
 	p := &s.protectedKeys
 	p.mu.Lock()
@@ -90,6 +96,12 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 		// insertInboxRow inserts a processed inbox row with the current time, so the row's retention starts again.
 		if _, _, err := s.dedup.insertInboxRow(ctx, key); err != nil {
 			return err
+		}
+
+		if outcome := successes[key]; outcome.succeeded {
+			if err := s.dedup.markHookRecord(ctx, key, outcome); err != nil {
+				return err
+			}
 		}
 	}
 

@@ -295,6 +295,21 @@ func (s *transitions) chooseReplays(
 	return chosen, accepted, duplicates, nil
 }
 
+// discard deletes the dead messages among seqs together with their stored successes, and returns the consumer of each.
+func (s *transitions) discard(ctx context.Context, seqs []int64) (consumers []string, err error) {
+	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
+	if err != nil {
+		return nil, err
+	}
+
+	consumers, err = queryConsumers(ctx, s.db, "discard_dead", seqList(seqs...))
+	if err != nil {
+		return nil, err
+	}
+
+	return consumers, s.dedup.forgetSuccesses(ctx, records)
+}
+
 // giveUp marks the messages among seqs as dead that [record.canGiveUp] accepts, deletes their failure counts, and
 // returns the consumer of each changed row. It uses a fixed number of statements, except for intakes and large metadata.
 //
@@ -308,6 +323,10 @@ func (s *transitions) giveUp(
 ) (consumers []string, rest []int64, err error) {
 	records, err := s.lockPage(ctx, seqs, (*record).canGiveUp)
 	if err != nil {
+		return nil, nil, err
+	}
+
+	if err := s.dedup.retainSuccesses(ctx, records...); err != nil {
 		return nil, nil, err
 	}
 

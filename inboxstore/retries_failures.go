@@ -101,14 +101,9 @@ func (s *sqlFailures) increment(
 	return attempts, s.noteFailure(ctx, f, opts)
 }
 
-// noteFailure applies the effects that a failure has whether or not it is counted. It notes a leased handler's success,
-// sets must_run in the row of a stored message, takes the message out of a paused backlog, and fails if the message has
-// been erased.
+// noteFailure applies the effects that a failure has whether or not it is counted. It sets must_run in the row of a
+// stored message, takes the message out of a paused backlog, and fails if the message has been erased.
 func (s *sqlFailures) noteFailure(ctx context.Context, f delivery.Failure, opts callOptions) error {
-	if err := s.noteSuccess(ctx, f.Consumer, f.MessageID, opts); err != nil {
-		return err
-	}
-
 	claim := deliveryClaim(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
 	isOwnRow := claim != nil && claim.belongsTo(s.db.Work())
 	if opts.FailedInHandler && isOwnRow && !claim.stored.MustRun {
@@ -130,31 +125,20 @@ func (s *sqlFailures) noteFailure(ctx context.Context, f delivery.Failure, opts 
 	return s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 }
 
-// noteSuccess sets had_success in a message's failure record, if opts has [delivery.Details.HadSuccess]. It locks that
-// record, so it must precede the transaction's writes to the message's rows.
-func (s *sqlFailures) noteSuccess(ctx context.Context, consumer, id string, opts callOptions) error {
-	if !opts.HadSuccess {
-		return nil
-	}
-
-	_, err := s.db.Exec(ctx, "set_had_success", consumer, id)
-	return err
-}
-
-// requireNoSuccess returns [delivery.ErrHadSuccess] if noteSuccess has marked the message that Bury is about to store
-// as d. It runs in the transaction of ctx.
-func (s *sqlFailures) requireNoSuccess(ctx context.Context, d inbox.Dead, opts callOptions) error {
+// hasSuccess reports whether an earlier release has stored a leased handler's success in the failure count of the
+// message that Bury is about to store as d. It locks that count, in the transaction of ctx.
+func (s *sqlFailures) hasSuccess(ctx context.Context, d inbox.Dead, opts callOptions) (bool, error) {
 	for _, id := range opts.countedIDs(d) {
 		var hadSuccess bool
 		if _, err := s.db.Row(ctx, "had_success", []any{d.Consumer, id}, &hadSuccess); err != nil {
-			return err
+			return false, err
 		}
 		if hadSuccess {
-			return delivery.ErrHadSuccess
+			return true, nil
 		}
 	}
 
-	return nil
+	return false, nil
 }
 
 // countedIDs returns the IDs under which the failures of d may have been counted. A message that moves to another row

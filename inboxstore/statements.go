@@ -17,7 +17,7 @@ import (
 // sqlFiles lists the SQL files that the store loads from a dialect.
 var sqlFiles = []string{
 	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
-	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql", "accept.sql", "ignored.sql",
+	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql", "accept.sql", "ignored.sql", "hook_records.sql",
 }
 
 // Statements whose names in the SQL files do not say what they do.

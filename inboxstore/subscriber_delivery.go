@@ -287,15 +287,16 @@ func (d *deliverer) registerDelivery(
 	}
 
 	claim.stored = delivery.Stored{
-		Origin:      origin,
-		Key:         key,
-		Topic:       envelope.Topic,
-		OrderingKey: envelope.OrderingKey,
-		Claim:       claim,
-		IsRetry:     claim.inRetryQueue || row.Attempt > 1,
-		HasFailed:   claim.failedBefore,
-		MustRun:     row.Inbox.MustRun,
-		OnlyWaited:  neverWaited,
+		Origin:       origin,
+		Key:          key,
+		Topic:        envelope.Topic,
+		OrderingKey:  envelope.OrderingKey,
+		Claim:        claim,
+		IsRetry:      claim.inRetryQueue || row.Attempt > 1,
+		HasFailed:    claim.failedBefore,
+		MustRun:      row.Inbox.MustRun,
+		OnlyWaited:   neverWaited,
+		Subscription: d.subscriptionCtx,
 	}
 
 	// Only such a row can have been stored merely to wait; see handleAck. onlyWaited asks the store whether it was.
@@ -507,6 +508,6 @@ func (d *deliverer) buryAcked(
 
 	// Only the store knows of an earlier delivery's success.
 	details.NoHook = true
-	dead.Error = delivery.DoubtUnrecorded.Explain(errors.New(reason)).Error()
+	dead.Error = delivery.DoubtSucceeded.Explain(errors.New(reason)).Error()
 	return d.source.store.protocol.Bury(ctx, dead, details)
 }

@@ -12,15 +12,15 @@ import (
 )
 
 // This file skips the duplicates of a compensated message: one whose dead hook has committed, and whose dead letter
-// still exists. A duplicate is recognized at one of four points:
+// still exists. The dead letter of a leased handler's success counts as one too. A duplicate is recognized at one of four points:
 //
 //   - An exact copy from a broker is looked up before the application's middlewares, if there are any.
 //   - The store reports it to the inbox stage, after that stage has waited for any transaction that runs the hook.
 //   - The store returns [identity.ErrCompensated] for a duplicate that would be stored as waiting, retrying or dead.
 //   - An accepted message already has its inbox row, so it is looked up before it runs.
 
-// skippingCompensated wraps next, the stages after [Attempts], for a handler that has a dead hook. It skips the
-// duplicates of compensated messages.
+// skippingCompensated wraps next, the stages after [Attempts], for a handler that has a dead hook or is leased. It
+// skips the duplicates of compensated messages.
 func (e *executor) skippingCompensated(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := e.record.Delivery

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -12,7 +13,10 @@ import (
 // handle them safely. The methods return the error of the delivery, where nil acks it.
 
 // afterHalt stores the message of a halted delivery as dead.
-func (e *executor) afterHalt(halt *delivery.Halt) error {
+func (e *executor) afterHalt(halt *delivery.Halt, hasAdvanceCount bool) error {
+	if halt.Reason == delivery.Succeeded {
+		return e.burySucceeded(halt, hasAdvanceCount)
+	}
 	if halt.Reason == delivery.IDReused {
 		return e.buryConflict(halt)
 	}
@@ -23,6 +27,34 @@ func (e *executor) afterHalt(halt *delivery.Halt) error {
 		}
 		return e.buryChangedID(halt.Err, state)
 	})
+}
+
+// burySucceeded stores a message as dead whose leased handler has succeeded. A redelivery would repeat the remote call,
+// so only a shutdown ends the wait for the database.
+func (e *executor) burySucceeded(halt *delivery.Halt, hasAdvanceCount bool) error {
+	d := e.record.Delivery
+	d.Conclude(delivery.Failed, halt.Err)
+
+	// A redelivery after an ack timeout waits until the message is dead, and is then skipped.
+	e.ackDeadline.setStoringFailure(true)
+	defer e.ackDeadline.setStoringFailure(false)
+
+	r := e.record.ForFailure(e.ctx)
+	r.Details.Lease = halt.Lease
+	f := e.newFailure(uncommittedSuccess, halt.Err, hasAdvanceCount)
+
+	var result error
+	err := retryLookup(d.UntilShutdown(), e.policy.Ending, e.logUnavailable, func() error {
+		result = e.resolveFailure(r, f)
+		if errors.Is(result, inbox.ErrInFlight) { // the lease is lost, so another delivery has the message
+			return nil
+		}
+		return result
+	})
+	if err != nil {
+		return err
+	}
+	return result
 }
 
 // buryConflict stores the message of a delivery that was halted because a different message has its ID.

@@ -209,6 +209,7 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 	}
 
 	for _, messageCtx := range contexts {
+		delivery.FromContext(messageCtx).RecordReturnedNil()
 		if err := writeBeforeCommit(messageCtx); err != nil {
 			return err
 		}

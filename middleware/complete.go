@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
@@ -19,12 +18,12 @@ import (
 // returned nil. Use it to record the result of a remote call. Several functions run in the order of their calls.
 //
 // fn must use the context that it receives, which has the transaction and the values of the message's context. It
-// must only use the database, because a conflict or an outage repeats it. Watermill's Timeout middleware does not
+// must only use the database, because it can be repeated. Watermill's Timeout middleware does not
 // cancel it.
 //
 // fn does not run if the handler fails, replies with an error or loses its lease. If fn or the commit fails, the
-// handler is retried, which repeats its remote call. If the message becomes dead in that attempt or a later one, the
-// dead hook does not run, because the call has succeeded. It does run if the message fails again after a replay.
+// transaction is retried with all of its functions, up to Retry.Tries times, but the handler does not run again. The
+// message then becomes dead, without the dead hook.
 //
 // If ctx has a transaction, as in the other modes or in a Do callback, OnComplete calls fn immediately and returns its
 // error. A transaction of another unit of work does not count in a leased handler. If ctx has no transaction, and does
@@ -63,12 +62,12 @@ func rejectCompletion(ctx context.Context) error {
 }
 
 // runCompletions calls the functions of [OnComplete] in the transaction of ctx. They are the application's code, so
-// their errors and panics are treated like those of a handler.
+// their errors are treated like those of a handler.
 func runCompletions(ctx context.Context, work *uow.UnitOfWork, completions []func(context.Context) error) error {
 	for _, fn := range completions {
 		handler := func(*message.Message) ([]*message.Message, error) { return nil, fn(ctx) }
 
-		_, err := countErrorsAsAttempts(middleware.Recoverer(handler))(nil)
+		_, err := countErrorsAsAttempts(handler)(nil)
 		if err != nil {
 			return markIfForeign(ctx, work, withReadableText(err))
 		}

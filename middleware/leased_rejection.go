@@ -36,5 +36,8 @@ func callLeasedHandler(handler message.HandlerFunc, msg *message.Message) (produ
 		produced, err = handler(msg)
 		return err
 	})
+	if err == nil {
+		delivery.FromContext(ctx).RecordReturnedNil()
+	}
 	return produced, err
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 )
 
 // ErrNoPublishTopic is returned if a handler returns messages but has no publish topic.
@@ -47,6 +46,7 @@ func Outbox(outbox Stager) message.HandlerMiddleware {
 				return nil, err
 			}
 
+			delivery.FromContext(ctx).RecordReturnedNil()
 			return nil, insertOutput(ctx, outbox, produced)
 		}
 	}
@@ -102,9 +102,5 @@ func insertOutput(ctx context.Context, outbox Stager, produced []*message.Messag
 	txmark.NoteEffect(ctx)
 
 	// WithoutDelay keeps the outgoing messages from inheriting a delay from the context of the incoming message.
-	//
-	// The insert can fail because the handler has left the transaction unusable, for example by ignoring a failed
-	// statement. That handler has still reported success, so MarkIfUncommitted keeps the dead hook from compensating
-	// for its work.
-	return pipeline.MarkIfUncommitted(outbox.Stage(output.WithoutDelay(ctx), topic, produced...))
+	return outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 }

@@ -39,15 +39,31 @@ type RetryConfig struct {
 	LongPausesOutside bool
 }
 
+func (c *RetryConfig) setDefaults() {
+	c.Tries = cmp.Or(c.Tries, pipeline.DefaultTries)
+	c.Interval = cmp.Or(c.Interval, 100*time.Millisecond)
+	c.MaxInterval = cmp.Or(c.MaxInterval, 10*time.Second)
+}
+
+// newBackoff returns the delays between the tries of one delivery.
+func (c RetryConfig) newBackoff() backoff.ExponentialBackOff {
+	delays := backoff.ExponentialBackOff{
+		InitialInterval:     c.Interval,
+		MaxInterval:         c.MaxInterval,
+		Multiplier:          2,
+		RandomizationFactor: 0.2,
+	}
+	delays.Reset()
+	return delays
+}
+
 // Retry returns a middleware for immediate retries: it reruns a failed handler during the same
 // delivery, with exponential backoff, if [ShouldRetry] allows it. It also logs the failures.
 //
 // Place it outside [Recover] and [UnitOfWork], so that each retry gets a new transaction.
 func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	retry.Tries = cmp.Or(retry.Tries, pipeline.DefaultTries)
-	retry.Interval = cmp.Or(retry.Interval, 100*time.Millisecond)
-	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
+	retry.setDefaults()
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		// Each failed run is logged below the error level, because a retry may fix it. The delivery's final failure is
@@ -68,13 +84,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		d := delivery.OfMessage(msg)
 		original := delivery.Capture(msg)
 
-		delays := backoff.ExponentialBackOff{
-			InitialInterval:     c.Interval,
-			MaxInterval:         c.MaxInterval,
-			Multiplier:          2,
-			RandomizationFactor: 0.2,
-		}
-		delays.Reset()
+		delays := c.newBackoff()
 
 		for try := 1; ctx.Err() == nil; try++ {
 			// Every try starts with the message as it was delivered. The previous try may have changed the message, or

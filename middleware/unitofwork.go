@@ -213,11 +213,10 @@ type txRunner struct {
 	asDelivered delivery.Snapshot
 
 	// These fields describe the latest call of runWithConflictRetries.
-	beganAt       time.Time
-	runs          int   // the calls of next
-	nextSucceeded bool  // next has returned nil in the latest transaction
-	lastConflict  error // the conflict that has ended the previous transaction
-	produced      []*message.Message
+	beganAt      time.Time
+	runs         int   // the calls of next
+	lastConflict error // the conflict that has ended the previous transaction
+	produced     []*message.Message
 
 	// These fields describe all calls of runWithConflictRetries.
 	reachedHandler bool          // a failed transaction has got past the deduplication; see trackAbandonedStatement
@@ -250,13 +249,7 @@ func (r *txRunner) runWithConflictRetries() error {
 	conflicts := 0
 	lockTimeouts := 0
 	for {
-		r.nextSucceeded = false
 		err := r.work.Do(beginCtx, r.runInTx, options...)
-		if r.nextSucceeded { // the handler has returned nil, so any error has a later cause, such as the commit
-			// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not run
-			// for it. A handler that returns nil in that state has often found its work already done.
-			err = pipeline.MarkIfUncommitted(err)
-		}
 		if err == nil {
 			return nil
 		}
@@ -309,7 +302,6 @@ func (r *txRunner) runInTx(ctx context.Context) (err error) {
 
 	r.msg.SetContext(ctx)
 	r.produced, err = r.next(r.msg)
-	r.nextSucceeded = err == nil
 	if r.runsHandler {
 		err = markIfForeign(ctx, r.work, err)
 	}

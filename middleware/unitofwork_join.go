@@ -101,7 +101,6 @@ func (u *unitOfWork) handleJoined(
 	}()
 
 	ran := false
-	returnedNil := false
 	request := u.cfg.poolRequest(workCtx, u.cfg.Consumer(msg))
 	err = u.work.Join(request, joined, func(ctx context.Context) error {
 		ran = true
@@ -114,15 +113,8 @@ func (u *unitOfWork) handleJoined(
 		msg.SetContext(ctxvalue.WithLookup(ctx, recordTxLookup))
 		var err error
 		produced, err = next(msg)
-		returnedNil = err == nil
-
 		return errorOrNack(msg, err)
 	})
-	if returnedNil {
-		// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not run.
-		// Such a handler has often found its work already done.
-		err = pipeline.MarkIfUncommitted(err)
-	}
 
 	// The timer's rollback also undoes a run that has succeeded since, so this check comes first.
 	if rolledBack := stopRollback(); rolledBack {

@@ -66,7 +66,7 @@ SELECT {now};
 {whole} SELECT {as_messages} INTO @inbox_gone
 FROM (SELECT consumer, message_id {expired_inbox} AND {not_stored_formerly} AND {key_unneeded}
       ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
-SELECT m.recorded_at, 0, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.digest
+SELECT m.recorded_at, 0, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.digest, m.had_success IS TRUE, m.hook_skipped IS TRUE
 FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m} {lock m};
 DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
 {with_key};

@@ -44,14 +44,8 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts 
 -- name: failure_count
 SELECT attempts FROM inbox_failures, {by_index} WHERE consumer = $1 AND message_id BETWEEN $2 AND $2 ORDER BY message_id LIMIT 1;
 
--- Notes in a message's failure record that its leased handler has succeeded, although the delivery
--- has failed.
---
--- Arguments: $1 consumer, $2 message ID.
--- name: set_had_success
-UPDATE inbox_failures SET had_success = true WHERE consumer = $1 AND message_id = $2;
-
--- Returns had_success, or no row if the message has no failure record. It locks the record.
+-- Returns had_success, which only an earlier release sets, or no row if the message has no failure record.
+-- It locks the record.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: had_success

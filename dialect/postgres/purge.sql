@@ -55,7 +55,7 @@ WHERE o.consumer = ANY (ARRAY[{1}]) AND o.message_id BETWEEN m.id AND m.id
 SELECT {micros now()};
 
 -- Deletes a chunk of processed inbox rows. Additional columns: consumer, message ID, tenant, idempotency
--- key, digest.
+-- key, digest, had_success, hook_skipped.
 --
 -- A row is retained if a dead message or a message in a retry queue still needs it to be recognized
 -- as a duplicate. There are two cases:
@@ -71,7 +71,8 @@ WITH old AS MATERIALIZED (
     ORDER BY recorded_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
 )
 {delete_old inbox_messages}
-RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.digest;
+RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.digest,
+          m.had_success IS TRUE, m.hook_skipped IS TRUE;
 
 -- Deletes the failure records, dead rows and stripped rows of messages whose inbox rows were just
 -- deleted. Without the inbox row, a replay would handle such a message again. A different message with

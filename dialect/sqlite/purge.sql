@@ -57,7 +57,7 @@ WITH old AS MATERIALIZED (
     ORDER BY recorded_at LIMIT ?2
 )
 DELETE FROM inbox_messages WHERE {in_old recorded_at}
-RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id, tenant_id, idempotency_key, digest;
+RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id, tenant_id, idempotency_key, digest, had_success IS TRUE, hook_skipped IS TRUE;
 
 -- name: delete_related
 DELETE FROM inbox_stored AS o WHERE {of_gone s.consumer = m.consumer AND (s.stripped OR (s.state = 'dead' AND {same_message s})) IS TRUE};

@@ -42,6 +42,18 @@ func (d *Delivery) Interrupted() bool {
 	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.FailedAfterFullAckDeadline()
 }
 
+// UntilShutdown returns a context that a shutdown cancels, but a time limit or a lost connection to the broker does not.
+// On a plain Watermill router, a broker's subscription is unknown, so the result is the delivery itself.
+func (d *Delivery) UntilShutdown() context.Context {
+	switch {
+	case d.Stored != nil && d.Stored.Subscription != nil:
+		return d.Stored.Subscription
+	case d.Subscription != nil:
+		return d.Subscription
+	}
+	return d
+}
+
 // ExceededHandleTimeout reports whether the inbox subscriber's HandleTimeout has expired. d may be nil.
 func (d *Delivery) ExceededHandleTimeout() bool {
 	return d != nil && d.Stored != nil && d.Stored.TimedOut()

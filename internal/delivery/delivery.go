@@ -56,7 +56,7 @@ type Delivery struct {
 	enclosesMiddlewares atomic.Bool // see EnclosingIn
 	abandonedBy         atomic.Pointer[AbandonedError]
 	halt                atomic.Pointer[Halt] // see Halt
-	compensation        compensation         // see HasDeadHook
+	compensation        compensation         // see ChecksHookRecords
 
 	rehearsal atomic.Pointer[Rehearsal] // set only by package routertest
 

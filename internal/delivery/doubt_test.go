@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
@@ -23,7 +22,7 @@ type MySQLError struct{ Number uint16 }
 
 func (e *MySQLError) Error() string { return fmt.Sprint("Error ", e.Number) }
 
-func TestB14_OnlyAnIgnoredStatementIsADoubt(t *testing.T) {
+func TestB14_ErrorOfAnAbortedTransactionIsADoubt(t *testing.T) {
 	var (
 		violation   = postgresError{state: "23505", text: "duplicate key"}
 		aborted     = postgresError{state: "25P02", text: "current transaction is aborted"}
@@ -37,30 +36,22 @@ func TestB14_OnlyAnIgnoredStatementIsADoubt(t *testing.T) {
 		err  error
 		want Doubt
 	}{
-		"own error":                              {err: violation},
-		"own error, then aborted":                {err: errors.Join(violation, aborted)},
-		"aborted, then own error":                {err: errors.Join(aborted, violation)},
-		"own error, then aborted without a code": {err: errors.Join(violation, abortedText)},
-		"wrapped own error and aborted":          {err: fmt.Errorf("%w (cleanup: %w)", aborted, fmt.Errorf("insert: %w", violation))},
-		"MySQL: own error, then rolled back":     {err: errors.Join(deadlock, rolledBack)},
-		"own error without a code, then aborted": {err: errors.Join(errors.New("insert: pq: duplicate key"), aborted)},
-		"both as one text":                       {err: errors.New("pq: duplicate key; audit: pq: current transaction is aborted")},
-		"own error quoted, aborted wrapped":      {err: fmt.Errorf("insert: pq: duplicate key; audit: %w", aborted)},
-		"timeout":                                {err: context.DeadlineExceeded},
+		"own error": {err: violation},
+		"timeout":   {err: context.DeadlineExceeded},
 
-		"aborted":                            {err: aborted, want: DoubtUncommitted},
-		"aborted without a code":             {err: abortedText, want: DoubtUncommitted},
-		"aborted as a text of lib/pq":        {err: errors.New("audit: pq: current transaction is aborted (25P02)"), want: DoubtUncommitted},
-		"aborted as a text of pgx":           {err: errors.New("ERROR: current transaction is aborted (SQLSTATE 25P02)"), want: DoubtUncommitted},
-		"aborted with an application's code": {err: fmt.Errorf("Error 5001: %w", aborted), want: DoubtUncommitted},
-		"aborted with an explanation":        {err: fmt.Errorf("%s (pq: duplicate key): %w", ambient.AbortedBy, aborted), want: DoubtUncommitted},
-		"aborted with a sentinel":            {err: fmt.Errorf("%w: %w", errors.New("repository"), aborted), want: DoubtUncommitted},
-		"aborted, and a failed rollback":     {err: errors.Join(aborted, rollback), want: DoubtUncommitted},
-		"MySQL: rolled back":                 {err: fmt.Errorf("audit: %w", rolledBack), want: DoubtUncommitted},
-		"nil after a failed statement":       {err: DoubtUncommitted.Attach(violation), want: DoubtUncommitted},
+		"aborted":                            {err: aborted, want: DoubtAborted},
+		"aborted without a code":             {err: abortedText, want: DoubtAborted},
+		"aborted as a text of lib/pq":        {err: errors.New("audit: pq: current transaction is aborted (25P02)"), want: DoubtAborted},
+		"aborted as a text of pgx":           {err: errors.New("ERROR: current transaction is aborted (SQLSTATE 25P02)"), want: DoubtAborted},
+		"aborted with a sentinel":            {err: fmt.Errorf("%w: %w", errors.New("repository"), aborted), want: DoubtAborted},
+		"aborted, and a failed rollback":     {err: errors.Join(aborted, rollback), want: DoubtAborted},
+		"own error, then aborted":            {err: errors.Join(violation, aborted), want: DoubtAborted},
+		"MySQL: rolled back":                 {err: fmt.Errorf("audit: %w", rolledBack), want: DoubtAborted},
+		"MySQL: own error, then rolled back": {err: errors.Join(deadlock, rolledBack), want: DoubtAborted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, test.want, doubtOf(test.err))
+			const handlerReturnedNil = false
+			require.Equal(t, test.want, doubtOf(test.err, handlerReturnedNil))
 		})
 	}
 }

@@ -28,8 +28,9 @@ type Effects struct {
 	onDatabaseUse  func()                        // see InterceptDatabaseUse
 	retainFuncs    []func(context.Context) error // see OnCommitWithEffects
 
-	inRun atomic.Bool  // see runningIn
-	sent  knownid.Sent // see SentByRun
+	inRun       atomic.Bool  // see runningIn
+	returnedNil atomic.Bool  // see [Delivery.RecordReturnedNil]
+	sent        knownid.Sent // see SentByRun
 }
 
 // Effects returns the record of the handler's latest run. d may be nil.
@@ -50,6 +51,7 @@ func (e *Effects) Begin() {
 		e.retainFuncs = nil
 		e.sent.Reset()
 		e.inRun.Store(true)
+		e.returnedNil.Store(false)
 	})
 }
 

@@ -9,6 +9,7 @@ type Halt struct {
 	Reason HaltReason
 	Err    error
 	Key    inbox.Key // is set for IDReused
+	Lease  Lease     // is set for Succeeded, unless an inbox subscriber holds the lease
 }
 
 // A HaltReason says why a delivery was halted.
@@ -23,6 +24,9 @@ const (
 	CommittedAndFailed
 	// IDReused means that a different message has the ID of [Halt.Key].
 	IDReused
+	// Succeeded means that a leased handler has returned nil, but its success cannot commit. Another run would repeat
+	// its remote call.
+	Succeeded
 )
 
 // Halt records h, unless the delivery is already halted. d may be nil.
@@ -31,7 +35,9 @@ func (d *Delivery) Halt(h Halt) {
 		return
 	}
 
-	d.RecordRefusal()
+	if h.Reason != Succeeded {
+		d.RecordRefusal()
+	}
 	d.halt.CompareAndSwap(nil, &h)
 }
 

@@ -55,7 +55,6 @@ func (d *Delivery) Checkpoint() (forgetLaterRuns func()) {
 	defer d.mu.Unlock()
 
 	earlierRuns := slices.Clone(d.journal.runs)
-	hadLeasedSuccess := d.journal.hadLeasedSuccess
 	confirmedKey := d.confirmedKey
 
 	return func() {
@@ -63,7 +62,6 @@ func (d *Delivery) Checkpoint() (forgetLaterRuns func()) {
 		defer d.mu.Unlock()
 
 		d.journal.runs = slices.Clone(earlierRuns)
-		d.journal.hadLeasedSuccess = hadLeasedSuccess
 		d.confirmedKey = confirmedKey
 	}
 }

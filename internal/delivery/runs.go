@@ -30,9 +30,8 @@ type journal struct {
 	conclusion conclusion
 	rerun      Rerun // see [Delivery.RequestRerun]
 
-	passedOnEarlier  bool // see [Delivery.MarkPassedOn]
-	hadRefusal       bool // see [Delivery.RecordRefusal]
-	hadLeasedSuccess bool // see [Delivery.RecordLeasedSuccess]
+	passedOnEarlier bool // see [Delivery.MarkPassedOn]
+	hadRefusal      bool // see [Delivery.RecordRefusal]
 }
 
 type conclusion struct {
@@ -174,6 +173,8 @@ func callEnd(err error) callState {
 
 // EnterUnit records that msg has reached the unit, which must pass the result to [Delivery.LeaveUnit].
 func (d *Delivery) EnterUnit(msg *message.Message) *Run {
+	d.effects.returnedNil.Store(false)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -190,7 +191,7 @@ func (d *Delivery) LeaveUnit(run *Run, err error) {
 	counts := err != nil && !inbox.Transient(err)
 	var doubt Doubt
 	if counts {
-		doubt = doubtOf(err)
+		doubt = doubtOf(err, d.ReturnedNil())
 	}
 
 	d.mu.Lock()

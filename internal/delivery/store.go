@@ -24,9 +24,8 @@ var ErrConflict = fmt.Errorf("%w, with other content", ErrDuplicate)
 // timed out. It has the same text, but lets the stages tell a lock wait from the other causes of that error.
 var ErrRowLocked = fmt.Errorf("%w", inbox.ErrInFlight)
 
-// ErrHadSuccess is returned by Bury if it would run a dead hook, although a failure of the message was recorded with
-// [Details.HadSuccess]. Bury has then changed nothing. The caller repeats it without the hook, and gives
-// [DoubtUnrecorded] as the reason.
+// ErrHadSuccess is returned by Bury if it would run a dead hook, although a success is stored for the message. Bury has
+// then changed nothing. The caller repeats it without the hook, and gives [DoubtSucceeded] as the reason.
 var ErrHadSuccess = errors.New("the message's leased handler has succeeded in an earlier attempt")
 
 // A NotBegunError is the error of a write whose transaction did not begin, so the write can be repeated.
@@ -136,9 +135,9 @@ type Details struct {
 	ConflictsWith string
 	// FailedInHandler is set if the failure that Fail or Postpone records is the handler's. They then set must_run.
 	FailedInHandler bool
-	// HadSuccess is set if a leased handler has succeeded in the failed delivery. Fail and Postpone note that in the
-	// message's failure record, if it has one; see [ErrHadSuccess].
-	HadSuccess bool
+	// Lease, if set, is the lease that the delivery still holds on the message. Bury releases it in its transaction, so
+	// that no duplicate can start before the message is dead.
+	Lease Lease
 	// MessageID, if set, is the ID under which Bury records the dead hook, so that the hook commits only once. FormerID,
 	// if set, is an earlier ID of the same message. A hook that has committed under it does not run again either.
 	MessageID, FormerID string

@@ -25,6 +25,8 @@ type Stored struct {
 	// TimedOut reports whether the delivery has exceeded its Deadline after having nearly all of its time; see
 	// InFlightWait.
 	TimedOut func() bool
+	// Subscription is canceled when the inbox subscriber's subscription ends.
+	Subscription context.Context
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. Its first
 	// call can query the database. If a middleware swallows the error of such a message, the row is deleted, because an
 	// ack to the broker would have dropped the message too.

@@ -100,9 +100,6 @@ func judge(j *journal) Verdict {
 			}
 		}
 	}
-	if j.hadLeasedSuccess && v.Doubt == "" {
-		v.Doubt = DoubtUnrecorded
-	}
 	if j.hadRefusal {
 		v.Doubt = DoubtRefused
 	}

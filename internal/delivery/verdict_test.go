@@ -12,7 +12,7 @@ import (
 
 func TestVerdict(t *testing.T) {
 	declined := errors.New("declined")
-	uncommitted := DoubtUncommitted.Attach(declined)
+	doubtful := DoubtIntake.Attach(declined)
 	outer := errors.New("a middleware failed")
 	msg := message.NewMessage("a", nil)
 	otherPart := message.NewMessage("a", nil)
@@ -158,30 +158,36 @@ func TestVerdict(t *testing.T) {
 		},
 		"an interruption keeps the doubt": {
 			func(d *Delivery) {
-				runUnit(d, uncommitted)
+				runUnit(d, doubtful)
 				runUnit(d, inbox.ErrInterrupted)
 			},
-			Verdict{Outcome: Failed, Cause: inbox.ErrInterrupted, FailedInside: true, PassedOn: true, Doubt: DoubtUncommitted},
+			Verdict{Outcome: Failed, Cause: inbox.ErrInterrupted, FailedInside: true, PassedOn: true, Doubt: DoubtIntake},
 		},
 		"a plain failure replaces the doubt": {
 			func(d *Delivery) {
-				runUnit(d, uncommitted)
+				runUnit(d, doubtful)
 				runUnit(d, declined)
 			},
 			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true},
 		},
-		"a leased success outlasts later failures and tries": {
+		"a failure after the handler has returned nil": {
 			func(d *Delivery) {
-				d.RecordLeasedSuccess()
-				runUnit(d, uncommitted)
-				d.EnterMiddlewares()
+				run := d.EnterUnit(msg)
+				d.RecordReturnedNil()
+				d.LeaveUnit(run, declined)
+			},
+			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true, Doubt: DoubtReturnedNil},
+		},
+		"a later run forgets that the handler has returned nil": {
+			func(d *Delivery) {
+				d.RecordReturnedNil()
 				runUnit(d, declined)
 			},
-			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true, Doubt: DoubtUnrecorded},
+			Verdict{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true},
 		},
 		"an error keeps its first doubt": {
-			func(d *Delivery) { runUnit(d, DoubtUnrecorded.Attach(uncommitted)) },
-			Verdict{Outcome: Failed, Cause: uncommitted, FailedInside: true, PassedOn: true, Doubt: DoubtUncommitted},
+			func(d *Delivery) { runUnit(d, DoubtOrigin.Attach(doubtful)) },
+			Verdict{Outcome: Failed, Cause: doubtful, FailedInside: true, PassedOn: true, Doubt: DoubtIntake},
 		},
 		"a refusal is no failure of the handler": {
 			func(d *Delivery) { d.RefuseRun(msg, declined) },
@@ -190,8 +196,7 @@ func TestVerdict(t *testing.T) {
 		"a rehearsal leaves no trace": {
 			func(d *Delivery) {
 				forget := d.Checkpoint()
-				d.RecordLeasedSuccess()
-				runUnit(d, uncommitted)
+				runUnit(d, doubtful)
 				forget()
 			},
 			Verdict{},
@@ -212,7 +217,7 @@ func TestEndlessTriesRetainFewRuns(t *testing.T) {
 	d := new(Delivery)
 	msg := message.NewMessage("a", nil)
 	d.LeaveUnit(d.EnterUnit(msg), nil)
-	d.LeaveUnit(d.EnterUnit(msg), DoubtUncommitted.Attach(errors.New("aborted")))
+	d.LeaveUnit(d.EnterUnit(msg), DoubtIntake.Attach(errors.New("aborted")))
 
 	for range 1000 {
 		d.LeaveUnit(d.EnterUnit(msg), inbox.ErrStore)
@@ -220,7 +225,7 @@ func TestEndlessTriesRetainFewRuns(t *testing.T) {
 	}
 
 	require.Len(t, d.journal.runs, 3)
-	require.Equal(t, Verdict{EverSucceeded: true, PassedOn: true, Doubt: DoubtUncommitted}, d.Verdict())
+	require.Equal(t, Verdict{EverSucceeded: true, PassedOn: true, Doubt: DoubtIntake}, d.Verdict())
 }
 
 // A message can lose its delivery, for example when a middleware replaces its context.

@@ -1,6 +1,9 @@
 package knownid
 
-import "sync"
+import (
+	"maps"
+	"sync"
+)
 
 // Sent records the messages that one run of a handler, or one transaction, has published. It stores two hashes per
 // message: one of its destination and ID, and one of the details that a [Digest] does not cover. The zero value is
@@ -44,6 +47,25 @@ func (s *Sent) Has(id uint64) bool {
 
 	isFirst := s.firstDetails != 0 && s.firstID == id
 	return isFirst || s.others[id] != 0
+}
+
+// Checkpoint returns a function that forgets the messages that are added after this call.
+func (s *Sent) Checkpoint() (restore func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	firstID := s.firstID
+	firstDetails := s.firstDetails
+	others := maps.Clone(s.others)
+
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		s.firstID = firstID
+		s.firstDetails = firstDetails
+		s.others = maps.Clone(others)
+	}
 }
 
 // Reset forgets all messages.

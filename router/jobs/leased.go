@@ -26,7 +26,7 @@ func (j *Job[T]) awaitsCompletion(ctx context.Context) bool {
 
 // sendOnComplete stores e when the leased handler of ctx has succeeded.
 func (j *Job[T]) sendOnComplete(ctx context.Context, e inboxstore.Envelope) error {
-	// An error at the commit would repeat the handler's remote call, and the handler could not react to it.
+	// An error at the commit would make the message dead, and the handler could not react to it.
 	if err := j.publisher.CheckEnvelope(e); err != nil {
 		return err
 	}

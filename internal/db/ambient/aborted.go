@@ -28,9 +28,6 @@ func abortsPostgresTx(err error) bool {
 	return introspect.CodeOf(err).SQLState != "" && !dberror.Aborted(err)
 }
 
-// AbortedBy precedes the failed statement's error in the result of [Session.Explain].
-const AbortedBy = "uow: this statement aborted the transaction"
-
 // ToleratedRemedy says how to continue after a failed statement.
 const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
 
@@ -115,5 +112,5 @@ func (s *Session) Explain(err error) error {
 	if strings.Contains(text, ToleratedRemedy) { // uow.OpError has already added the remedy
 		remedy = ""
 	}
-	return fmt.Errorf("%s: %s (%s): %w%s", cause.site, AbortedBy, cause.err.Error(), err, remedy)
+	return fmt.Errorf("%s: uow: this statement aborted the transaction (%s): %w%s", cause.site, cause.err.Error(), err, remedy)
 }

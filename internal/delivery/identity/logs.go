@@ -34,9 +34,9 @@ var LogIDAmbiguous = logline.Caution{
 // LogCompensatedSkipped is logged for each duplicate. The field "seq" is the row number of the dead letter.
 var LogCompensatedSkipped = logline.Info{
 	Event:   "duplicate_of_dead_skipped",
-	Message: "Skipped duplicate of a compensated message",
-	Detail:  "A message with this ID or idempotency key is dead, and its dead hook has committed. Its duplicates are skipped while its dead letter exists.",
-	Remedy:  "To run the message despite its compensation, replay the dead letter by its row number.",
+	Message: "Skipped duplicate of a dead message",
+	Detail:  "A message with this ID or idempotency key is dead, and its dead hook has committed or its leased handler has succeeded. Its duplicates are skipped while its dead letter exists.",
+	Remedy:  "To run the message nevertheless, replay the dead letter by its row number.",
 }
 
 // LogIDReused is logged once per consumer.

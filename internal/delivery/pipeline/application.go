@@ -20,7 +20,7 @@ import (
 // errCompensated ends a run that has skipped the duplicate of a compensated message. The delivery is acked whatever the
 // application's middlewares return, but they must not see a success. They could then delete data that a replay of the
 // dead letter needs, such as an externally stored payload.
-var errCompensated = fmt.Errorf("the message is dead and its dead hook has committed, so this duplicate is skipped: %w", inbox.ErrInFlight)
+var errCompensated = fmt.Errorf("the message is dead, and was compensated or has succeeded, so this duplicate is skipped: %w", inbox.ErrInFlight)
 
 // outsideMiddlewares runs directly outside the application's middlewares. They can replace or drop an error, so it
 // corrects their result with what [Stages.insideMiddlewares] has recorded.
@@ -153,6 +153,9 @@ func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 			return nil, interrupted
 		}
 
+		if err == nil {
+			d.RecordReturnedNil()
+		}
 		if len(produced) > 0 { // the handler may have changed the correlation ID that its messages inherit
 			d.NoteCorrelationID(msg)
 		}

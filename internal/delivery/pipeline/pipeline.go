@@ -83,6 +83,8 @@ type Application struct {
 	HasJoiner bool
 	// HasCustomID is set if a function of the application provides the message ID.
 	HasCustomID bool
+	// IsLeased is set if its handler runs in leased mode.
+	IsLeased bool
 }
 
 // Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the following stages.

@@ -24,7 +24,6 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 		// An error reply is buffered instead of being inserted, because the rollback of the savepoint would remove it
 		// too.
 		ctx, replies := delivery.WithErrorReplies(msg.Context())
-		succeeded := false
 
 		// ctx already has the delivery's transaction, so Do runs the handler in a savepoint.
 		err = s.Work.Do(ctx, func(savepoint context.Context) error {
@@ -36,20 +35,12 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 			if replies.Any() {
 				return errCommandFailed
 			}
-
-			succeeded = true
 			return nil
 		})
 		msg.SetContext(ctx) // the savepoint has ended, so the outer stages must not use its context
 
 		if errors.Is(err, errCommandFailed) {
 			return nil, replies.InsertInto(ctx, s.Replies)
-		}
-
-		// If the handler has succeeded, any error comes from ending its savepoint. If the handler had left the
-		// transaction unusable, MarkIfUncommitted marks that error, so that no dead hook compensates for a reported success.
-		if succeeded {
-			err = MarkIfUncommitted(err)
 		}
 
 		return produced, err

@@ -104,6 +104,13 @@ type Leases interface {
 	// ReleaseLease ends the lease on an unprocessed message, in the unit of work of ctx, so that the next delivery can
 	// run immediately. It returns [inbox.ErrLeaseLost] if the caller no longer holds the lease.
 	ReleaseLease(ctx context.Context, key inbox.Key, lease delivery.Lease) error
+
+	// StoreSuccess records that the handler of an unprocessed message has succeeded, although that has not committed. It
+	// uses a separate transaction, and needs no lease.
+	//
+	// Until the message is processed or discarded, it runs no dead hook and cannot be canceled, and the duplicates of its
+	// dead letter are skipped.
+	StoreSuccess(ctx context.Context, key inbox.Key) error
 }
 
 // Failures are the operations that count failed deliveries, and that store retrying, blocked and dead messages.

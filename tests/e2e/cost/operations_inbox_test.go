@@ -101,20 +101,24 @@ var inboxOperations = []operation{
 			must(inboxtest.Protocol(f.in).Fail(ctx, failure))
 		}
 
-		must(storeapi.InboxOf(f.in).Fail(ctx, failure, delivery.Details{Grace: time.Hour, HadSuccess: true}))
+		must(storeapi.InboxOf(f.in).Fail(ctx, failure, delivery.Details{Grace: time.Hour}))
 		f.transaction(ctx, func(ctx context.Context) {
 			equal(2, must(storeapi.InboxOf(f.in).FailureCount(ctx, inbox.Key{Consumer: failure.Consumer, MessageID: failure.MessageID})))
 		})
-
-		hooked := delivery.Details{Hook: func(context.Context, inbox.Dead) error { return nil }}
-		err := storeapi.InboxOf(f.in).Bury(ctx, dead(inbox.Key{Consumer: failure.Consumer, MessageID: failure.MessageID}), hooked)
-		equal(true, errors.Is(err, delivery.ErrHadSuccess))
 
 		for range 2 {
 			check(inboxtest.Protocol(f.in).Uncount(ctx, failure.Consumer, failure.MessageID))
 		}
 
 		check(inboxtest.Protocol(f.in).Forget(ctx, failure.Consumer, failure.MessageID))
+	}},
+	{"inbox: store a success", func(ctx context.Context, f *fixture) {
+		key := inbox.Key{Consumer: subject.consumer, MessageID: f.id(), IdempotencyKey: f.id()}
+		check(storeapi.InboxOf(f.in).StoreSuccess(ctx, key))
+
+		hooked := delivery.Details{Hook: func(context.Context, inbox.Dead) error { return nil }}
+		err := storeapi.InboxOf(f.in).Bury(ctx, dead(key), hooked)
+		equal(true, errors.Is(err, delivery.ErrHadSuccess))
 	}},
 	{"inbox: accept and handle", func(ctx context.Context, f *fixture) {
 		a := f.accepted()

@@ -308,10 +308,8 @@ func TestB14_DeadMessageExplainsAnEarlierAttemptsSuccess(t *testing.T) {
 
 	for name, cause := range map[string]error{"permanent error": middleware.Permanent(errDown), "poison queue": errDown} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
-				earlier := delivery.Failure{Consumer: "billing", MessageID: "a", Error: "the commit failed"}
-				_, err := storeapi.InboxOf(a.store).Fail(t.Context(), earlier, delivery.Details{HadSuccess: true})
-				require.NoError(t, err)
+			onSQL(t, func(t *testing.T, a *app) {
+				require.NoError(t, storeapi.InboxOf(a.store).StoreSuccess(t.Context(), inbox.Key{Consumer: "billing", MessageID: "a"}))
 
 				h := &hook{}
 				chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: noBackoff, OnDead: h.run})
@@ -323,7 +321,7 @@ func TestB14_DeadMessageExplainsAnEarlierAttemptsSuccess(t *testing.T) {
 				a.finish()
 
 				require.Len(t, a.dead(), 1)
-				require.Contains(t, a.dead()[0].LastError, "the dead hook did not run, because "+string(delivery.DoubtUnrecorded))
+				require.Contains(t, a.dead()[0].LastError, "the dead hook did not run, because "+string(delivery.DoubtSucceeded))
 				require.Zero(t, h.calls.Load())
 			})
 		})
