@@ -42,10 +42,10 @@ func (b *bench) useOutbox() *outboxstore.Store {
 }
 
 // requireRows checks the inbox rows, each formatted as "ID state". The states are a (accepted), l (leased) and
-// p (processed).
+// p (processed). It omits stored successes.
 func (b *bench) requireRows(t *testing.T, rows ...string) {
 	t.Helper()
-	require.Equal(t, rows, b.column(t, `SELECT message_id || ' ' || state FROM inbox_messages ORDER BY message_id`))
+	require.Equal(t, rows, b.column(t, `SELECT message_id || ' ' || state FROM inbox_messages WHERE had_success IS NULL ORDER BY message_id`))
 }
 
 // A15: while the handler runs, its row is committed as leased and no transaction is open. Afterward the row is
@@ -164,7 +164,7 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 }
 
 // A15: when another delivery takes over the lease, the handler's context is canceled, and neither its success nor
-// its outgoing messages are recorded. This does not count as an attempt.
+// its outgoing messages commit. This does not count as an attempt.
 func TestA15_StaleHolderIsRefused(t *testing.T) {
 	for name, notices := range map[string]bool{"by the heartbeat": true, "at its end": false} {
 		t.Run(name, func(t *testing.T) {
@@ -189,6 +189,7 @@ func TestA15_StaleHolderIsRefused(t *testing.T) {
 				require.True(t, inbox.Transient(err))
 				require.True(t, b.log.Has("info", "WARNING: lease lost", "m1"))
 				b.requireRows(t, "m1 l")
+				b.requireSuccesses(t, "m1")
 				require.Empty(t, b.column(t, `SELECT message_id FROM outbox_messages`))
 				b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.lease_lost": 1})
 			})
@@ -357,8 +358,8 @@ func TestA10_LeasedOutputNeedsATopic(t *testing.T) {
 	})
 }
 
-// A15, B6: a handler that exceeds the application's timeout has failed, even if it returns nil. An interruption
-// would not count as an attempt, so the remote call would repeat indefinitely.
+// A15, B6: a handler that returns nil after the application's timeout may not have finished, so its success does not
+// commit. It may also have finished, so it must not run again.
 func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 		b := newBench(t)
@@ -373,7 +374,9 @@ func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 		_, err := handler(message.NewMessageWithContext(ctx, "m1", nil))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.False(t, inbox.Transient(err), "%v", err)
+		require.True(t, middleware.IsPermanent(err))
 		b.requireRows(t)
+		b.requireSuccesses(t, "m1")
 
 		synctest.Wait() // a ping from the timeout may still be opening the database, which the cleanup removes
 	})

@@ -133,7 +133,7 @@ func successOfASeparateRowOutlastsThePurge(t *testing.T, b *storedBench) {
 	p.key.IdempotencyKey = ""
 	p.succeed()
 
-	p.key.MessageID = "a#0123456789ABCDEF"
+	p.key.MessageID = "a#0123456789ABCDEFGHIJKLMNOP"
 	p.origin.GeneratedID = true
 	p.origin.DeliveredID = "a"
 	require.NoError(t, p.bury(delivery.Details{MessageID: "a"}))

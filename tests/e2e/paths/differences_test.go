@@ -138,9 +138,6 @@ var differences = []difference{
 		reason: "They would exceed the throttle's rate.",
 		changes: map[string]outcome{
 			"A12 immediate retries": {runs: "a", effects: none, events: none, states: "a retrying(1)"},
-
-			"A12 A15 B14 immediate retry is declined after OnComplete has failed":               failedOnce,
-			"A12 A15 B14 immediate retry is declined after OnComplete has lost its transaction": failedOnce,
 		},
 	},
 	{
@@ -150,13 +147,18 @@ var differences = []difference{
 		separate: true,
 	},
 	{
+		scope:   scope{modes: "leased"},
+		rule:    "If a delivery fails, the handler's outgoing messages are discarded, but its other effects remain.",
+		reason:  "The handler has no transaction.",
+		changes: map[string]outcome{"B6 nack": {effects: "a"}},
+	},
+	{
 		scope:  scope{modes: "leased"},
-		rule:   "If a delivery fails, the handler's outgoing messages are discarded, but its other effects remain.",
-		reason: "The handler has no transaction.",
+		rule:   "If a delivery fails after the handler has returned nil, the message becomes dead instead of being retried.",
+		reason: "A retry would repeat the remote call.",
 		changes: map[string]outcome{
-			"A10 invalid output":         {effects: "a"},
-			"A5 success after a timeout": {effects: "a"},
-			"B6 nack":                    {effects: "a"},
+			"A10 invalid output":         {effects: "a", states: "a dead"},
+			"A5 success after a timeout": {effects: "a", states: "a dead"},
 		},
 	},
 	{

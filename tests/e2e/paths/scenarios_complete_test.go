@@ -40,7 +40,7 @@ var completeScenarios = []scenario{
 		given:   withExpiry,
 		handler: []action{inTurn(complete(writeResult("a")), expire)},
 		then:    seeResults,
-		want:    failedOnce.but(outcome{effects: "a", seen: "results []"}),
+		want:    succeededAndDead.but(outcome{seen: "results []"}),
 	},
 	{
 		name:    "A15 timeout during OnComplete",
@@ -90,47 +90,18 @@ var completeScenarios = []scenario{
 		h.output.UUID = "\x00"
 		return nil
 	})),
+	failingCompletion("permanent error", complete(decline)),
 	{
-		name:    "A15 B14 permanent error in OnComplete",
-		needs:   noTransaction,
-		handler: []action{complete(decline), decline},
-		then: func(c *cell) {
-			c.seeStates()
-			c.see("hooks %s", c.query("SELECT id FROM ledger WHERE kind = 'hook'"))
-			c.replay()
-		},
-		want: refunded(outcome{runs: "a a", effects: "a", seen: observations("a dead", "hooks []")}),
-	},
-	{
-		name:    "A12 A15 B14 immediate retry is declined after OnComplete has failed",
-		needs:   noTransaction,
-		given:   withImmediateRetries,
-		handler: []action{complete(fail), fail, decline},
-		want:    outcome{runs: "a a a", effects: "a", states: "a dead"},
-	},
-	{
-		name:  "A12 A15 B14 immediate retry is declined after OnComplete has lost its transaction",
+		name:  "A15 B14 OnComplete loses its transaction",
 		needs: noTransaction,
 		given: func(c *cell) {
 			withImmediateRetries(c)
 			c.script("a", complete(func(h *call) error {
 				c.loseTransaction(h)
 				return nil
-			}), decline)
+			}))
 		},
-		want: outcome{runs: "a a", effects: "a", states: "a dead"},
-	},
-	{
-		name:    "A15 B14 later attempt is declined after OnComplete has failed",
-		needs:   noTransaction,
-		handler: []action{complete(fail), decline, decline},
-		then: func(c *cell) {
-			c.retry()
-			c.seeStates()
-			c.see("hooks %s", c.query("SELECT id FROM ledger WHERE kind = 'hook'"))
-			c.replay()
-		},
-		want: refunded(outcome{runs: "a a a", effects: "a", seen: observations("a dead", "hooks []")}),
+		want: succeededAndDead,
 	},
 	{
 		name:    "A29 ignored OnComplete without the context",
@@ -160,7 +131,7 @@ var completeScenarios = []scenario{
 				return nil
 			})
 		}},
-		want: failedOnce.but(outcome{effects: "a"}),
+		want: succeededAndDead,
 	},
 	{
 		name:    "A15 error reply after OnComplete",
@@ -188,19 +159,14 @@ var completeScenarios = []scenario{
 	},
 }
 
-// failingCompletion returns a scenario in which every remote call succeeds, and act keeps its result from committing.
+// failingCompletion returns a scenario in which the remote call succeeds, and act keeps its result from committing.
 func failingCompletion(cause string, act action) scenario {
 	return scenario{
 		name:    "A15 B14 OnComplete fails with " + cause,
 		needs:   noTransaction,
 		handler: always(act),
-		then:    all((*cell).seeStates, (*cell).retry, (*cell).retry, seeResults),
-		want: outcome{
-			runs:    "a a a",
-			effects: "a a a",
-			states:  "a dead",
-			seen:    observations("a retrying(1)", "results []"),
-		},
+		then:    seeResults,
+		want:    succeededAndDead.but(outcome{seen: "results []"}),
 	}
 }
 

@@ -165,16 +165,7 @@ var refundScenarios = []scenario{
 			_ = stallUnlessCanceled(c)
 			return nil
 		}),
-		then: func(c *cell) {
-			for c.retryNow("a") > 0 {
-				c.settle()
-			}
-
-			// Each late run has had its effect, which this story does not count.
-			_, err := c.db.Exec("DELETE FROM ledger WHERE kind = 'effect' AND id = 'a'")
-			require.NoError(c.t, err)
-		},
-		want: outcome{states: "a dead"},
+		want: outcome{effects: "a", states: "a dead"},
 	},
 	{
 		name:  "B14 middleware rejects a message before it has provided the key",

@@ -22,19 +22,29 @@ var (
 // In these scenarios, the delivery's last error does not tell what the handler has done.
 var runScenarios = []scenario{
 	{
-		name:  "A15 B14 success is not recorded in time",
+		name:  "A15 outbox times out once after a success",
 		needs: noTransaction,
-		given: dieAfterATimeout,
+		given: all(dieAfterATimeout, withImmediateRetries),
 		handler: []action{func(c *call) error {
 			c.outboxTimesOut.Store(true)
 			return nil
 		}},
-		want: outcome{runs: "a", effects: "a", states: "a dead"},
+		want: once(outcome{runs: "a"}),
+	},
+	{
+		name: "B14 output is rejected in every attempt",
+		handler: always[action](func(c *call) error {
+			c.output.UUID = "\x00"
+			return nil
+		}),
+		needs: transaction,
+		then:  all((*cell).retry, (*cell).retry),
+		want:  outcome{runs: "a a a", states: "a dead"},
 	},
 	{
 		name:    "B14 failed statement joined with an aborted one",
 		handler: []action{returns(middleware.Permanent(errors.Join(errAborted, errViolation)))},
-		want:    refunded(outcome{runs: "a"}),
+		want:    outcome{runs: "a", states: "a dead"},
 	},
 	{
 		name:    "B14 only an aborted statement",
