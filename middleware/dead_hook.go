@@ -13,7 +13,7 @@ import (
 //
 // "Dead" means that the library has stopped trying. A remote call may have succeeded, or another message
 // may have done the work, so check the business state first. Not every dead message runs the hook;
-// "When the hook runs" in docs/retries.md lists the cases.
+// docs/behavior/dead-letters.md#when-the-hook-runs has the rule.
 //
 // ctx carries that transaction, also for leased and joined handlers. It has the values of the
 // delivery's context, but not those that the application's middlewares add. It expires 30 seconds
@@ -57,7 +57,8 @@ import (
 // is retried and logged like a nack.
 //
 // The hook's record is a processed message of the consumer "(dead hook)/NAME", so do not use that
-// prefix. The console lists these records, but Find reports one only if you name its consumer.
+// prefix. The stored success of a leased handler is such a record too. The console lists these
+// records, but Find reports one only if you name its consumer.
 type DeadHook func(ctx context.Context, dead inbox.Dead) error
 
 // timedHook gives a dead hook its whole timeout. [storeWriter.writeWithRetries] cancels the write of a dead message
