@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -39,22 +40,30 @@ func (e *executor) burySucceeded(halt *delivery.Halt, hasAdvanceCount bool) erro
 	e.ackDeadline.setStoringFailure(true)
 	defer e.ackDeadline.setStoringFailure(false)
 
+	// The write releases the lease only if it makes the message dead. A remaining lease would hide a dead letter.
+	if halt.ReleaseLease != nil {
+		defer halt.ReleaseLease()
+	}
+
 	r := e.record.ForFailure(e.ctx)
 	r.Details.Lease = halt.Lease
 	f := e.newFailure(uncommittedSuccess, halt.Err, hasAdvanceCount)
 
-	var result error
-	err := retryLookup(d.UntilShutdown(), e.policy.Ending, e.logUnavailable, func() error {
-		result = e.resolveFailure(r, f)
-		if errors.Is(result, inbox.ErrInFlight) { // the lease is lost, so another delivery has the message
+	var res writtenFailure
+	var leaseLost error
+	err := retryLookup(d.UntilShutdown(), e.policy.Ending, e.logUnavailable, func() (err error) {
+		res, err = e.writer.storeFailure(r, f)
+		if errors.Is(err, inbox.ErrInFlight) && !errors.Is(err, delivery.ErrRowLocked) {
+			leaseLost = err // another delivery has the message
 			return nil
 		}
-		return result
+		return err
 	})
-	if err != nil {
+	if err := cmp.Or(err, leaseLost); err != nil {
 		return err
 	}
-	return result
+
+	return e.applyDisposition(res)
 }
 
 // buryConflict stores the message of a delivery that was halted because a different message has its ID.

@@ -110,8 +110,9 @@ func (h *leasedRun) isShutDown(err error) bool {
 // abandonSuccess ends a run whose success cannot commit because of cause, and returns the run's error. After a shutdown,
 // the message is delivered again. Otherwise the delivery is halted, so that the message becomes dead.
 func (h *leasedRun) abandonSuccess(msg *message.Message, cause error) error {
-	h.storeSuccess(msg.Context())
-	h.metrics.Failed.Add(msg.Context(), 1, h.key.Consumer)
+	ctx := msg.Context()
+	h.storeSuccess(ctx)
+	h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 
 	if h.isShutDown(cause) {
 		return fmt.Errorf("%w after the handler had succeeded: %s", inbox.ErrInterrupted, cause.Error())
@@ -119,10 +120,16 @@ func (h *leasedRun) abandonSuccess(msg *message.Message, cause error) error {
 
 	// CountAsAttempt keeps a transient cause from leading to a redelivery.
 	err := Permanent(fmt.Errorf("the handler has succeeded, but its result is not recorded: %w", pipeline.CountAsAttempt(cause)))
-	delivery.OfMessage(msg).Halt(delivery.Halt{Reason: delivery.Succeeded, Err: err, Lease: h.lease})
+	halt := delivery.Halt{Reason: delivery.Succeeded, Err: err}
 
 	// Without the lease, a duplicate could run before the message is dead.
 	h.leaseIsHandedOver = h.key.Claim == nil && executorOf(msg) != nil
+	if h.leaseIsHandedOver {
+		halt.Lease = h.lease
+		halt.ReleaseLease = func() { h.release(ctx) }
+	}
+
+	delivery.OfMessage(msg).Halt(halt)
 	return err
 }
 

@@ -9,7 +9,10 @@ type Halt struct {
 	Reason HaltReason
 	Err    error
 	Key    inbox.Key // is set for IDReused
-	Lease  Lease     // is set for Succeeded, unless an inbox subscriber holds the lease
+
+	// These are set for Succeeded, unless an inbox subscriber holds the lease.
+	Lease        Lease // which the run has retained
+	ReleaseLease func()
 }
 
 // A HaltReason says why a delivery was halted.

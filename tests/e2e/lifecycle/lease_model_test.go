@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -21,10 +22,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
-const runLosesLease runResult = "loses its lease"
+const (
+	runSucceedsWithoutLease runResult = "loses its lease and succeeds"
+	runFailsWithoutLease    runResult = "loses its lease and fails"
+	runIsNotRecorded        runResult = "succeeds, but its completion fails"
+)
 
-// TestA15_LostLeasesMatchModel states that only a handler's failure makes a message dead and runs the hook.
-// Repeated lost leases count as the first attempt, and never as another.
+// TestA15_LostLeasesMatchModel states that a lost lease never makes a message dead. Repeated lost leases count as the
+// first attempt, and never as another. A failed completion ends the runs, and no hook follows any success.
 func TestA15_LostLeasesMatchModel(t *testing.T) {
 	t.Parallel()
 
@@ -42,17 +47,19 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 
 		attempts := 0
 		losses := 0
+		hasSucceeded := false
 		state := inbox.StateFailing
 		for state == inbox.StateFailing {
 			result := runSucceeds
 			if len(script) < 4 {
-				result = pick(t, runLosesLease, runLosesLease, runFails)
+				result = pick(t, runSucceedsWithoutLease, runFailsWithoutLease, runFailsWithoutLease, runFails, runFails, runIsNotRecorded)
 			}
 
 			script = append(script, result)
 			want = append(want, fmt.Sprint("attempt ", attempts+1))
 			switch result {
-			case runLosesLease:
+			case runSucceedsWithoutLease, runFailsWithoutLease:
+				hasSucceeded = hasSucceeded || result == runSucceedsWithoutLease
 				losses++
 				if losses > 1 {
 					counts["backoff"]++
@@ -62,19 +69,30 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 				attempts++
 				if attempts == retry.MaxAttempts {
 					state = inbox.StateDead
-					want = append(want, "hook")
 				}
+			case runIsNotRecorded:
+				hasSucceeded = true
+				state = inbox.StateDead
 			default:
 				state = inbox.StateHandled
 			}
 		}
 
-		counts[string(state)]++
+		switch {
+		case state == inbox.StateDead && hasSucceeded:
+			counts["dead after a success"]++
+		case state == inbox.StateDead:
+			counts["hook"]++
+			want = append(want, "hook")
+		default:
+			counts[string(state)]++
+		}
+
 		t.Logf("%+v: %q", retry, script)
 		require.Equal(t, want, runLeased(t, db, retry, script, state))
 	})
 
-	counts.require(t, "backoff", string(inbox.StateDead), string(inbox.StateHandled))
+	counts.require(t, "backoff", "hook", "dead after a success", string(inbox.StateHandled))
 }
 
 // runLeased handles a message until it has the given state, and returns the calls of its handler and hook.
@@ -93,6 +111,11 @@ func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult,
 	}, testlog.New())
 	require.NoError(t, err)
 
+	loseLease := func() error {
+		_, err := db.Exec("DELETE FROM inbox_messages WHERE state = 'l'")
+		return err
+	}
+
 	queue := fake.NewQueue(1, 1)
 	queue.Send("m")
 
@@ -100,8 +123,12 @@ func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult,
 		attempt, err := middleware.Attempt(msg.Context())
 		switch result := record(fmt.Sprint("attempt ", attempt)); {
 		case err != nil:
-		case result == runLosesLease:
-			_, err = db.Exec("DELETE FROM inbox_messages")
+		case result == runSucceedsWithoutLease:
+			err = loseLease()
+		case result == runFailsWithoutLease:
+			err = errors.Join(loseLease(), errInjected)
+		case result == runIsNotRecorded:
+			err = middleware.OnComplete(msg.Context(), func(context.Context) error { return errInjected })
 		case result == runFails:
 			err = errInjected
 		}

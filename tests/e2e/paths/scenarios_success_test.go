@@ -100,6 +100,17 @@ var successScenarios = []scenario{
 		want: succeededAndDead,
 	},
 	{
+		name:    "A15 duplicate of a dead message succeeds",
+		needs:   noTransaction,
+		given:   withoutHook,
+		handler: []action{decline, complete(fail)},
+		then: func(c *cell) {
+			c.send(c.a)
+			c.resend()
+		},
+		want: succeededAndDead.but(outcome{runs: "a a"}),
+	},
+	{
 		name:    "A15 B14 replay of a success is declined",
 		needs:   noTransaction,
 		handler: []action{complete(fail), decline},
