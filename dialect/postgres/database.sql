@@ -117,7 +117,7 @@ FROM (SELECT pg_get_serial_sequence('outbox_messages', 'seq') AS name, (SELECT m
       WHERE EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = to_regclass('outbox_messages') AND relkind = 'r')
       UNION ALL SELECT pg_get_serial_sequence('inbox_stored', 'seq'), (SELECT max(seq) FROM inbox_stored)
       WHERE EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = to_regclass('inbox_stored') AND relkind = 'r')) AS q
-WHERE CASE WHEN q.greatest > 0 AND has_sequence_privilege(q.name, 'USAGE') AND NOT pg_is_in_recovery()
+WHERE CASE WHEN q.greatest > 0 AND {may_use_sequence q.name} AND NOT pg_is_in_recovery()
       THEN coalesce(pg_sequence_last_value(q.name::regclass), nextval(q.name::regclass)) < q.greatest END;
 
 -- Returns one row for each setting that deserves attention but may be intentional. The columns are

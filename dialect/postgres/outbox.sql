@@ -27,7 +27,7 @@ SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 1
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = c.oid)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE adrelid = c.oid AND adbin::text NOT LIKE '{CONST %')
-   AND coalesce(has_sequence_privilege(pg_get_serial_sequence('outbox_messages', 'seq'), 'USAGE'), false)
+   AND coalesce({may_use_sequence pg_get_serial_sequence('outbox_messages', 'seq')}, false)
 FROM pg_catalog.pg_class AS c
 WHERE c.oid = to_regclass('outbox_messages');
 

@@ -67,3 +67,8 @@ substr({1}.consumer, strpos({1}.consumer, '/') + 1)
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}
     AND ({after_service h} = {last_segment h.consumer}
          OR {not_in_queue {after_service h}} AND {not_in_queue {retry_queue {after_service h}}}))
+
+-- Whether the role may use the sequence {1}. nextval needs USAGE or UPDATE, and currval needs USAGE or
+-- SELECT. A member of pg_read_all_data and pg_write_all_data has SELECT and UPDATE, but no USAGE.
+-- part: may_use_sequence
+(has_sequence_privilege({1}, 'USAGE') OR (has_sequence_privilege({1}, 'SELECT') AND has_sequence_privilege({1}, 'UPDATE')))

@@ -60,7 +60,7 @@ UNION ALL
 SELECT name, 'INSERT', format('USAGE ON SEQUENCE %s.%I', schema, s.relname)
 FROM own JOIN pg_catalog.pg_depend AS d ON d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = own.oid
 JOIN pg_catalog.pg_class AS s ON d.classid = 'pg_catalog.pg_class'::regclass AND s.oid = d.objid
-WHERE CASE s.relkind WHEN 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE') END
+WHERE CASE s.relkind WHEN 'S' THEN NOT {may_use_sequence s.oid} END
 UNION ALL
 SELECT name, 'UPDATE', format('EXECUTE ON FUNCTION %s.%I', schema, f.proname)
 FROM own JOIN pg_catalog.pg_proc AS f ON f.proname = (name || '_valid')::name AND f.pronamespace = schema_oid

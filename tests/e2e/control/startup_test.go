@@ -197,6 +197,26 @@ func TestA27_StartupChecksOtherObjectsOfPostgreSQL(t *testing.T) {
 	})
 }
 
+func TestA27_StartupAcceptsEveryGrantThatAllowsASequence(t *testing.T) {
+	onNewDatabases(t, []string{"postgres"}, func(t *testing.T, d *harness.Database) {
+		role, s := limitedRole(t, d)
+		cfg := router.Config{Inbox: s.inbox, Outbox: s.outbox, Publisher: new(fake.Publisher)}
+		outboxExec(t, d.DB, "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO "+role)
+
+		for privileges, suffice := range map[string]bool{"USAGE": true, "SELECT, UPDATE": true, "SELECT": false, "UPDATE": false} {
+			outboxExec(t, d.DB, "GRANT "+privileges+" ON ALL SEQUENCES IN SCHEMA public TO "+role)
+			err := startupError(t, cfg)
+			outboxExec(t, d.DB, "REVOKE ALL ON ALL SEQUENCES IN SCHEMA public FROM "+role)
+
+			if suffice {
+				require.NoError(t, err, privileges)
+			} else {
+				require.ErrorContains(t, err, "GRANT USAGE ON SEQUENCE", privileges)
+			}
+		}
+	})
+}
+
 func TestA27_StartupCheckDoesNotWaitForWriters(t *testing.T) {
 	onNewDatabases(t, allEngines, func(t *testing.T, d *harness.Database) {
 		s := storesOf(d)
