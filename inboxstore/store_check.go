@@ -16,7 +16,7 @@ import (
 //   - the role cannot read them, or row-level security restricts it;
 //   - the transaction isolation level is not one that the inbox supports;
 //   - it detects a change to the inbox table that would lose or repeat messages; or
-//   - the database is SQLite and its busy timeout is 0.
+//   - the database is SQLite and its busy timeout is 0, unless it is in memory and its pool has one connection.
 //
 // Check needs no privilege to write. A router also checks those privileges at startup.
 func (s *Store) Check(ctx context.Context) error {
@@ -33,6 +33,7 @@ func (s *Store) Check(ctx context.Context) error {
 
 	var level string
 	busyTimeout := 1
+	inMemory := false
 	problem := ""
 	err := s.db.InReadTx(ctx, func(ctx context.Context) error {
 		// The statement "isolation" returns this transaction's isolation level, in lowercase words.
@@ -42,7 +43,7 @@ func (s *Store) Check(ctx context.Context) error {
 
 		// The statement "patience" reads SQLite's busy timeout. Other dialects lack it, so Row does nothing, and
 		// busyTimeout keeps the initial value 1, which passes the check below.
-		if _, err := s.db.Row(ctx, s.db.FirstAvailable("patience"), nil, &busyTimeout); err != nil {
+		if _, err := s.db.Row(ctx, s.db.FirstAvailable("patience"), nil, &busyTimeout, &inMemory); err != nil {
 			return err
 		}
 
@@ -59,7 +60,9 @@ func (s *Store) Check(ctx context.Context) error {
 		return errors.New("inboxstore: the table " + problem)
 	}
 
-	if busyTimeout <= 0 {
+	// The only connection to a database in memory never has to wait for another's lock.
+	isOnlyConnection := inMemory && s.hasOneConnection()
+	if busyTimeout <= 0 && !isOnlyConnection {
 		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; " +
 			backend.Of(s.work).Spell("open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)"))
 	}
@@ -71,6 +74,12 @@ func (s *Store) Check(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// hasOneConnection reports whether the store's pool is known to be limited to one connection.
+func (s *Store) hasOneConnection() bool {
+	pool := backend.Of(s.work).StandardPool()
+	return pool != nil && pool.Stats().MaxOpenConnections == 1
 }
 
 // tableProblem describes a change to the inbox table that would lose or repeat messages, or returns "".

@@ -63,6 +63,7 @@ ORDER BY tenant_id, idempotency_key LIMIT 1;
 SELECT 'serializable';
 
 -- Returns the connection's busy timeout in milliseconds, which is how long it waits for the write
--- lock. Zero means that it does not wait.
+-- lock. Zero means that it does not wait. The second column is true if the database has no file that
+-- another process could lock, as with :memory:.
 -- name: patience
-SELECT timeout FROM pragma_busy_timeout;
+SELECT timeout, (SELECT file = '' FROM pragma_database_list WHERE name = 'main') FROM pragma_busy_timeout;
