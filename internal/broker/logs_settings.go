@@ -18,6 +18,13 @@ var (
 			"The subscriber nacks such a message until the queue's delivery limit removes it.",
 		Remedy: "Set Marshaler to rabbitmq.Marshaler{}, or use the subscriber of package rabbitmq.",
 	}
+	logAMQPRecovery = logline.Risk{
+		Event:   "watermill_amqp_recovery_enabled",
+		Message: "WARNING: AMQP subscriber can ack unhandled messages",
+		Detail: "With Recovery, amqp091 reopens a channel after a lost connection, and the channel's delivery tags start again at 1. " +
+			"The ack of a message from before the loss can then remove another message from the queue.",
+		Remedy: "Set Connection.AmqpConfig.Recovery to nil. watermill-amqp reconnects automatically without it.",
+	}
 	logKafkaAcks = logline.Risk{
 		Event:   "kafka_producer_acks_unsafe",
 		Message: "WARNING: Kafka publisher does not wait for replicas",

@@ -15,6 +15,7 @@ import (
 var settingWarnings = map[introspect.Setting]logline.Warning{
 	introspect.AMQPNoConfirms:      logAMQPNoConfirms,
 	introspect.AMQPQuorumMarshaler: logAMQPQuorumMarshaler,
+	introspect.AMQPRecovery:        logAMQPRecovery,
 	introspect.KafkaLeaderAcks:     logKafkaAcks,
 	introspect.KafkaNewestOffset:   logKafkaNewestOffset,
 	introspect.NATSCore:            logNATSCore,

@@ -80,6 +80,7 @@ type Setting int
 const (
 	AMQPNoConfirms      Setting = iota // Publish returns before the broker has accepted the message
 	AMQPQuorumMarshaler                // the default marshaler cannot decode a quorum queue's redeliveries
+	AMQPRecovery                       // amqp091 reopens a channel, so an ack can reach another message
 	KafkaLeaderAcks                    // Publish returns before the replicas have the message
 	KafkaNewestOffset                  // without a committed offset, existing messages are skipped
 	NATSCore                           // without JetStream, messages are neither stored nor redelivered
@@ -121,6 +122,7 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 	case "amqp.Subscriber":
 		hasDefaultMarshaler := r.typeAt("config.Marshaler").Is(amqpPackage, "DefaultMarshaler")
 		add(AMQPQuorumMarshaler, hasDefaultMarshaler && queueArgument(r, "x-queue-type").String() == "quorum")
+		add(AMQPRecovery, recoversChannels(r))
 
 	case "kafka.Publisher":
 		acks := r.int("config.OverwriteSaramaConfig.Producer.RequiredAcks")

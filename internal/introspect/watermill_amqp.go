@@ -76,6 +76,19 @@ func queueArgument(r *fieldReader, name string) reflect.Value {
 	return indirect(arguments.MapIndex(reflect.ValueOf(name)))
 }
 
+// recoversChannels reports whether amqp091 reopens the channels of a watermill-amqp subscriber after a lost connection.
+//
+// It reads the settings of the connection, because NewSubscriberWithConnection ignores those of the subscriber.
+func recoversChannels(r *fieldReader) bool {
+	const recovery = "ConnectionWrapper.config.AmqpConfig.Recovery"
+	if !indirect(r.field(recovery)).IsValid() {
+		return false
+	}
+
+	// amqp091 has filled in its defaults when it connected, and a limit of 0 turns the recovery off.
+	return r.int(recovery+".ReconnectionConfig.MaxRetryCount") > 0
+}
+
 // AMQPUsesExchange reports whether a publisher or subscriber of watermill-amqp or of package rabbitmq
 // declares an exchange.
 //
