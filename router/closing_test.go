@@ -212,7 +212,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		_ = b.Run(ctx)
+		require.NoError(t, b.Run(ctx))
 	})
 
 	t.Run("run on the embedded router", func(t *testing.T) {

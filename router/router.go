@@ -52,7 +52,9 @@ type Router struct {
 	finishStartupOnce sync.Once            // runs finishStartup
 	formerBacklog     []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
 
-	runOrCloseCalled atomic.Bool // Run or Close has been called
+	runOrCloseCalled atomic.Bool   // Run or Close has been called
+	startupSucceeded bool          // read it only after a call of finishStartup
+	running          chan struct{} // see Running
 
 	// The signals of the shutdown, in their usual order.
 	runCanceled         <-chan struct{} // closed when the context of Run is canceled
@@ -146,6 +148,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		store:              inspectStore(cfg),
 		explicitPoll:       explicitPoll,
 		cqrsHandlers:       cqrs,
+		running:            make(chan struct{}),
 		closing:            make(chan struct{}),
 		embeddedClosing:    make(chan struct{}),
 		closingSubscribers: make(chan struct{}),
@@ -182,6 +185,9 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 // Run then shuts down gracefully, in this order: it waits for running handlers, drains the
 // forwarders, stops the background workers and closes the subscribers.
 //
+// If ctx is canceled or Close is called during startup, Run skips the remaining checks, closes the
+// subscribers and returns nil. It still reports a failure that it has found by then.
+//
 // Run can be called only once. Later calls return [ErrUsed].
 func (r *Router) Run(ctx context.Context) error {
 	if !r.runOrCloseCalled.CompareAndSwap(false, true) {
@@ -192,6 +198,10 @@ func (r *Router) Run(ctx context.Context) error {
 	// Repeated log lines are summarized periodically. Flush logs the counts that are still pending.
 	defer logline.Flush(r.logger)
 
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.runCanceled = ctx.Done()
+
 	// No handler has subscribed and no worker runs yet, so a failure here needs no shutdown.
 	if err := r.checkSetup(ctx); err != nil {
 		// Also report the rejected warnings, so that one attempt shows all that needs a fix.
@@ -199,9 +209,12 @@ func (r *Router) Run(ctx context.Context) error {
 		return errors.Join(err, unsafeSetup(r.warningPolicy.EndStartup()))
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r.runCanceled = ctx.Done()
+	// The database may be unchecked, so no worker starts and no handler subscribes. Watermill's router runs
+	// nevertheless, because it passes on the subscribers and publishers that the shutdown closes.
+	if r.isClosing() {
+		r.beginClosing()
+		return r.runAndShutDown(ctx, &workers{router: r})
+	}
 
 	stopHeartbeats, err := r.announce(ctx)
 	if err != nil {
@@ -214,6 +227,11 @@ func (r *Router) Run(ctx context.Context) error {
 	background := r.startWorkers(ctx)
 	background.start(context.WithoutCancel(ctx), "database", r.watchPauses, r.removeEndedPauses)
 
+	return r.runAndShutDown(ctx, background)
+}
+
+// runAndShutDown runs Watermill's router, and then stops the workers and closes the subscribers and publishers.
+func (r *Router) runAndShutDown(ctx context.Context, background *workers) error {
 	runErr := r.runEmbedded(ctx)
 
 	// Watermill's router also returns when every subscription has ended, so the shutdown may not have been signaled
@@ -226,7 +244,7 @@ func (r *Router) Run(ctx context.Context) error {
 	// can be both a subscriber and a forwarder's publisher.
 	workersErr := background.stop()
 	releaseErr := r.closeSubscribersAndPublishers()
-	err = errors.Join(runErr, workersErr, releaseErr)
+	err := errors.Join(runErr, workersErr, releaseErr)
 
 	r.mu.Lock() // RunHandlers can run concurrently
 	err = errors.Join(err, errors.Join(r.failures...))
@@ -237,11 +255,30 @@ func (r *Router) Run(ctx context.Context) error {
 	return err
 }
 
+// Running returns a channel that is closed once the router has started: every handler has
+// subscribed, and every startup check has passed. If startup fails or is stopped, the channel stays
+// open, so also wait for [Router.Run] to return.
+func (r *Router) Running() chan struct{} { return r.running }
+
+// IsRunning reports whether the channel of [Router.Running] is closed. As in Watermill, it remains
+// true after a shutdown.
+func (r *Router) IsRunning() bool { return isClosed(r.running) }
+
 // runEmbedded runs Watermill's router until it has closed.
 func (r *Router) runEmbedded(ctx context.Context) error {
 	returned := make(chan struct{})
-	var closer sync.WaitGroup
-	closer.Go(func() { r.closeEmbeddedOnShutdown(ctx, returned) })
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		// Watermill's router can fail before it runs, as in a plugin. Nothing has started then, and its Close would
+		// block on the handlers.
+		awaitAll(context.Background(), returned, r.Router.Running())
+		if !r.Router.IsRunning() {
+			return
+		}
+
+		r.reportStartup()
+		r.closeEmbeddedOnShutdown(ctx, returned)
+	})
 
 	// Watermill runs its plugins in order, just before it starts the handlers. These three are added last, so that they
 	// take account of the handlers, decorators and middlewares that the application's plugins add.
@@ -249,7 +286,7 @@ func (r *Router) runEmbedded(ctx context.Context) error {
 	err := r.Router.Run(ctx)
 
 	close(returned)
-	closer.Wait()
+	watcher.Wait()
 	return err
 }
 
@@ -260,7 +297,7 @@ func (r *Router) recordFailure(err error) {
 	r.failures = append(r.failures, err)
 	r.mu.Unlock()
 
-	if !r.IsRunning() {
+	if !r.Router.IsRunning() {
 		r.beginClosing()
 	}
 }

@@ -41,15 +41,8 @@ func (r *Router) Close() error {
 // router that has no handlers would not stop. returned is closed when that router's Run has returned, which leaves
 // nothing to close.
 //
-// closeEmbeddedOnShutdown first waits until that router is running, because Watermill's Close blocks on handlers that
-// have not started.
+// That router must be running, because Watermill's Close blocks on handlers that have not started.
 func (r *Router) closeEmbeddedOnShutdown(ctx context.Context, returned <-chan struct{}) {
-	select {
-	case <-r.Running():
-	case <-returned:
-		return
-	}
-
 	select {
 	case <-ctx.Done():
 	case <-r.closing:

@@ -34,29 +34,49 @@ const startupQueryTimeout = 30 * time.Second
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
 //
-// It also logs warnings about the database, and reads the inbox's backlog and the registered consumers for
-// finishStartup.
-func (r *Router) checkSetup(parent context.Context) error {
-	ctx, cancel := r.startupQueryContext(parent)
-	defer cancel()
-
+// A stop signal interrupts the checks of the database. Each driver reports that with another error, so checkSetup then
+// ignores all errors of those checks.
+func (r *Router) checkSetup(ctx context.Context) error {
 	r.mu.Lock()
 	specs := slices.Clone(r.registeredSpecs)
 	r.mu.Unlock()
 
 	couldShare, errs := r.validateHandlers(specs)
 
-	// The remaining checks need the database, and would only repeat this error.
-	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
-		errs = append(errs, fmt.Errorf("router: the database is unavailable: %w", err))
+	// The database is also checked for invalid handlers, so that one error lists every problem.
+	databaseErrs := r.checkDatabaseAtStartup(ctx)
+	if r.isClosing() {
 		return pipeline.JoinDistinct(errs...)
 	}
 
-	if err := r.checkStores(ctx); err != nil {
-		return pipeline.JoinDistinct(append(errs, err)...)
+	if err := pipeline.JoinDistinct(append(errs, databaseErrs...)...); err != nil {
+		return err
 	}
 
-	// These checks also run for invalid handlers, so that one error lists every problem.
+	r.warnOfUnreadableDependencies(ctx)
+
+	if len(couldShare) > 0 {
+		logCouldShare.Log(r.logger, watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
+	}
+
+	return nil
+}
+
+// checkDatabaseAtStartup checks the database connection and the schema, and logs warnings about the database. It also
+// reads the inbox's backlog and the registered consumers for finishStartup.
+func (r *Router) checkDatabaseAtStartup(ctx context.Context) (errs []error) {
+	ctx, cancel := r.startupQueryContext(ctx)
+	defer cancel()
+
+	// The remaining checks need the database, and would only repeat this error.
+	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
+		return []error{fmt.Errorf("router: the database is unavailable: %w", err)}
+	}
+
+	if err := r.checkStores(ctx); err != nil {
+		return []error{err}
+	}
+
 	unsupported := r.warnOfDatabase(ctx)
 
 	if err := r.loadFormerBacklog(ctx); err != nil {
@@ -65,17 +85,8 @@ func (r *Router) checkSetup(parent context.Context) error {
 	if err := r.loadRegistry(ctx); err != nil {
 		errs = append(errs, engine.Wrap(unsupported, err))
 	}
-	if err := pipeline.JoinDistinct(errs...); err != nil {
-		return err
-	}
 
-	r.warnOfUnreadableDependencies(parent)
-
-	if len(couldShare) > 0 {
-		logCouldShare.Log(r.logger, watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
-	}
-
-	return nil
+	return errs
 }
 
 // checkStores checks the tables and privileges that the configuration needs, and then runs the stores' own checks.
@@ -160,15 +171,39 @@ func (r *Router) finishStartup() {
 		// This is the last check, because it writes the registrations if no warning is rejected.
 		r.registerConsumers(ctx)
 
-		if err := unsafeSetup(r.warningPolicy.EndStartup()); err != nil {
-			r.failStartup(ctx, err)
+		rejected := unsafeSetup(r.warningPolicy.EndStartup())
+
+		// A check that a stop signal has interrupted can log a warning, which says nothing about the setup.
+		wasStopped := r.isClosing() && !r.hasFailed()
+		if wasStopped {
+			r.beginClosing()
+			return
+		}
+
+		if rejected != nil {
+			r.failStartup(ctx, rejected)
 			return
 		}
 
 		if err := r.recordDeferredNames(ctx); err != nil {
 			r.failStartup(ctx, err)
+			return
 		}
+
+		r.startupSucceeded = !r.isClosing()
 	})
+}
+
+// reportStartup closes the channel of [Router.Running] if the startup has succeeded. Watermill's router must be running,
+// which it also is after a failed or stopped startup.
+func (r *Router) reportStartup() {
+	// guard.Subscribe normally calls finishStartup for the last handler. If a decorator has replaced a Subscribe call,
+	// the guard never sees all handlers, and this call ends the startup.
+	r.finishStartup()
+
+	if r.startupSucceeded {
+		close(r.running)
+	}
 }
 
 // hasFailed reports whether Run already has an error to return.
@@ -195,13 +230,11 @@ func (r *Router) failStartup(ctx context.Context, err error) {
 func (r *Router) startupQueryContext(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(parent, startupQueryTimeout)
 
-	// r.runCanceled is still nil during checkSetup, whose parent is the context of Run. A nil channel is never ready.
-	runCanceled := r.runCanceled // Run can set the field while the goroutine is running
 	go func() {
 		defer cancel()
 		select {
 		case <-r.closing:
-		case <-runCanceled:
+		case <-r.runCanceled:
 		case <-ctx.Done():
 		}
 	}()

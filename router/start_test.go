@@ -85,7 +85,8 @@ func TestA14_A20_CloseWhileTheDatabaseIsSilent(t *testing.T) {
 	testutil.Receive(t, "the ping", asked)
 
 	require.NoError(t, b.Close())
-	require.ErrorIs(t, testutil.Receive(t, "the result of Run", ended), context.Canceled)
+	require.NoError(t, testutil.Receive(t, "the result of Run", ended))
+	requireNeverRan(t, b.Router)
 }
 
 // unresponsiveDatabase is a database that does not answer.
