@@ -34,10 +34,10 @@ import (
 // to identify the failed messages; the others are then retried together.
 //
 // The same happens after a panic, a failed transaction, or the cancellation of any message's
-// context, which also cancels ctx. ctx has the values of the first message. Middlewares do not run
-// again for the repeated calls. The process remembers up to 1,000 messages that failed
-// individually, and passes each alone until it succeeds. A message whose lease from leased mode has
-// expired is also passed alone.
+// context, which also cancels ctx. ctx has the values of the first message. Under package router,
+// the messages of a rolled-back batch pass the application's middlewares again. The process
+// remembers up to 1,000 messages that failed individually, and passes each alone until it succeeds.
+// A message whose lease from leased mode has expired is also passed alone.
 type BatchFunc func(ctx context.Context, messages []*message.Message) ([]*message.Message, error)
 
 // BatchError identifies the messages that failed in a [BatchFunc]. It maps the index of each failed
@@ -223,7 +223,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		const when = "while the message was queued for a batch handler"
 		return nil, b.cfg.UnitOfWork.reportExpiredBeforeStart(b.work, msg, when, m.ctx.Err())
 	}
-	if done == nil { // a batch has processed or skipped the message
+	if done == nil { // a batch has processed, skipped or sent back the message
 		return nil, m.result
 	}
 
@@ -243,11 +243,19 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 
 // enqueue adds a message to the queue, and starts the leader if it is not running. If the queue now has a full batch,
 // enqueue ends the leader's wait for more messages.
+//
+// A message of a rolled-back batch returns to the leader instead. If it is too late for that, it forms a batch of one,
+// because it may have caused the rollback.
 func (b *batcher) enqueue(m *member) {
+	wasRolledBack := delivery.FromContext(m.ctx).WasRolledBack()
+	if wasRolledBack && b.returnToLeader(m) {
+		return
+	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	m.failedBefore = b.failedBefore.has(m.key.MessageID)
+	m.failedBefore = wasRolledBack || b.failedBefore.has(m.key.MessageID)
 	if b.cfg.Order != nil {
 		m.position = b.cfg.Order(m.msg)
 	}

@@ -9,11 +9,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/ctxvalue"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/uowapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -30,10 +32,8 @@ var ErrBatchOutput = errors.New("batch: the batch handler returned messages, but
 // handleBatch handles the batch in one transaction. Any messages that this transaction did not process or
 // skip are then handled one after another, each in a separate transaction.
 func (b *batcher) handleBatch(batch []*member) {
-	if len(batch) > 1 {
-		batch = b.handleTogether(batch)
-	}
-	for _, m := range batch {
+	remaining := b.handleTogether(batch, b.cfg.UnitOfWork.Retries)
+	for _, m := range b.rerunMiddlewares(remaining) {
 		<-m.sendToSeparateTx() // the message's own goroutine handles it, and the next message waits for that
 	}
 }
@@ -41,7 +41,13 @@ func (b *batcher) handleBatch(batch []*member) {
 // handleTogether handles the messages of a batch in one transaction. It returns the messages that still need a separate
 // transaction, for example all of them after a rollback. After a rollback, it also undoes the handler's changes to the
 // messages, so that the next run sees them as they were delivered.
-func (b *batcher) handleTogether(batch []*member) (remaining []*member) {
+//
+// retries is how many times the batch may still run again after a conflict with another transaction.
+func (b *batcher) handleTogether(batch []*member, retries int) (remaining []*member) {
+	if len(batch) < 2 {
+		return batch
+	}
+
 	t := &batchTx{batcher: b, members: batch}
 
 	// callInNewGoroutine turns a panic or runtime.Goexit in the handler into an error, so that the leader keeps
@@ -51,9 +57,15 @@ func (b *batcher) handleTogether(batch []*member) (remaining []*member) {
 		return t.reportCommitted()
 	}
 
+	restoreMessages(batch)
+
 	if isPaused(err) { // no message has failed, so nothing is logged
-		restoreMessages(batch)
 		return batch
+	}
+
+	mayRetry := retries > 0 && b.work.Class(err) == dialect.Retryable
+	if mayRetry && timeutil.SleepAfterConflict(batch[0].ctx, b.cfg.UnitOfWork.Retries-retries) {
+		return b.handleTogether(b.rerunMiddlewares(batch), retries-1)
 	}
 
 	// If the batch handler has listed the failed messages, the others are retried together.
@@ -61,15 +73,11 @@ func (b *batcher) handleTogether(batch []*member) (remaining []*member) {
 	if errors.As(err, &batchErr) {
 		others, failed := t.partitionByFailure(batchErr)
 		if len(failed) > 0 {
-			restoreMessages(batch)
-			if len(others) > 1 {
-				others = b.handleTogether(others)
-			}
+			others = b.handleTogether(b.rerunMiddlewares(others), b.cfg.UnitOfWork.Retries)
 			return append(others, failed...)
 		}
 	}
 
-	restoreMessages(batch)
 	withDeadlockRemedy(logBatchRolledBack, err).LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
 		"consumer": batch[0].key.Consumer,
 		"messages": len(batch),
@@ -90,7 +98,7 @@ type batchTx struct {
 	phaseStart   time.Time         // start of the current phase, if durations are measured
 }
 
-// transact inserts the inbox rows and calls the batch handler in one transaction, which is retried after a conflict.
+// transact inserts the inbox rows and calls the batch handler in one transaction.
 func (t *batchTx) transact() error {
 	// The batch has the context values of its first message. The wrappers remove what applies to that message alone:
 	// its cancellation, its transaction, and its correlation ID, which all outgoing messages would otherwise inherit.
@@ -109,15 +117,8 @@ func (t *batchTx) transact() error {
 
 	cfg := &t.batcher.cfg.UnitOfWork
 	t.poolSlot = cfg.poolRequest(ctx, first.key.Consumer, t.members...)
-	options := cfg.txOptions(uow.Retry(cfg.Retries))
 
-	tries := 0
 	return t.batcher.work.Do(t.poolSlot, func(ctx context.Context) error {
-		tries++
-		if tries > 1 { // the previous call of the handler may have changed the messages
-			restoreMessages(t.members)
-		}
-
 		consumer := first.key.Consumer
 		metrics := t.batcher.inbox.metrics
 
@@ -134,7 +135,7 @@ func (t *batchTx) transact() error {
 		err = t.runHandler(ctx)
 		t.phaseStart = metrics.Handler.Since(ctx, t.phaseStart, consumer)
 		return err
-	}, options...)
+	}, cfg.txOptions()...)
 }
 
 // insertRows inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
@@ -142,7 +143,6 @@ func (t *batchTx) transact() error {
 func (t *batchTx) insertRows(ctx context.Context) (err error) {
 	// Without a store, all outcomes keep their zero value, which is Fresh.
 	t.outcomes = make([]inbox.Outcome, len(t.members))
-	t.freshMembers = t.freshMembers[:0]
 
 	if t.batcher.dedup != nil {
 		t.firsts = new(delivery.Firsts)
@@ -192,6 +192,7 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 		inBatch := ctxvalue.WithValuesOf(ctx, uowapi.Attach(ownCtx, ctx))
 		m.msg.SetContext(&delivery.Handling{Context: inBatch, Keys: keys})
 
+		m.hasUsedCtx = true
 		messages[i] = m.msg
 		contexts[i] = m.msg.Context()
 	}

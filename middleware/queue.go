@@ -21,7 +21,8 @@ import (
 type memberQueue struct {
 	mu        sync.Mutex
 	waiting   []*member
-	onEmptied func() // Batch only: ends the leader's wait for more messages; called under mu if remove empties the queue
+	returning map[*delivery.Delivery]*pendingReturn // see rerunMiddlewares
+	onEmptied func()                                // Batch only: ends the leader's wait for more messages; called under mu if remove empties the queue
 }
 
 // remove removes a message from the queue. It returns false if the message has already been taken
@@ -61,6 +62,7 @@ type member struct {
 	queuedAt      time.Time // when the wait for a transaction began
 	unblockLeader func()    // Batch only: closes the answer early, so that the leader continues; idempotent
 	failedBefore  bool      // Batch only; see failedIDs
+	hasUsedCtx    bool      // a handler has run with the values of ctx; see rerunMiddlewares
 	result        error     // what the delivery returns after sendFinished
 
 	// Shared only.
@@ -83,7 +85,8 @@ func (m *member) sendToSeparateTx() answer {
 	return done
 }
 
-// sendFinished tells the waiting goroutine that a transaction has processed or skipped its message.
+// sendFinished tells the waiting goroutine that a transaction has processed or skipped its message, or
+// that it must return m.result.
 func (m *member) sendFinished() { m.sendAnswer(nil) }
 
 func (m *member) sendAnswer(a answer) {

@@ -96,6 +96,12 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			earlierTimeout := d.AbandonedBy()
 			produced, err := next(msg)
 
+			// The message has shared a transaction that was rolled back. That is not its failure, so the try does not count.
+			if errors.Is(err, pipeline.ErrPassAgain) && ctx.Err() == nil {
+				try--
+				continue
+			}
+
 			// On MySQL, a statement that timed out in an earlier try can keep running on the server, and keep the
 			// message's inbox row locked. If this try has only waited for that lock, the unit of work returns the
 			// earlier try's error again. The handler has not run, so this try does not count.

@@ -33,3 +33,8 @@ func (routerStages) Attempts(
 func (routerStages) SeenFormerly(seen formerLookup, cfg InboxConfig, closing <-chan struct{}) message.HandlerMiddleware {
 	return seenFormerly(seen, cfg, closing)
 }
+
+// ShieldFromRollbacks returns m in a [rollbackShield].
+func (routerStages) ShieldFromRollbacks(m message.HandlerMiddleware) message.HandlerMiddleware {
+	return rollbackShield{shielded: m}.wrap
+}

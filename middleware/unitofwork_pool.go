@@ -82,13 +82,12 @@ func (r *poolReporter) ReportStall(s connpool.Stall) {
 	logHandlersStalled.Log(r.Logger, fields)
 }
 
-// txOptions returns the options with which to begin a handler transaction: more, and the isolation level if one is
-// configured.
-func (c *UnitOfWorkConfig) txOptions(more ...uow.Option) []uow.Option {
+// txOptions returns the options with which to begin a handler transaction: the isolation level, if one is configured.
+func (c *UnitOfWorkConfig) txOptions() []uow.Option {
 	if c.Isolation != sql.LevelDefault {
-		return append(more, uow.At(c.Isolation))
+		return []uow.Option{uow.At(c.Isolation)}
 	}
-	return more
+	return nil
 }
 
 // ReportWeakIsolation logs, once per consumer, that a handler has asked for a stricter level than it has.

@@ -71,8 +71,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 // afterStartup returns a worker that calls run once all handlers have subscribed. A forwarder must wait for that,
 // because an in-process broker drops the messages of a topic without a subscriber.
 //
-// Watermill's router also reports that it is running after a failed or canceled startup. This router is closing by
-// then, and the worker returns without calling run.
+// After a failed or stopped startup, the worker returns without calling run.
 func (r *Router) afterStartup(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		r.awaitStartup(ctx)
@@ -84,18 +83,7 @@ func (r *Router) afterStartup(run func(context.Context) error) func(context.Cont
 }
 
 // awaitStartup blocks until startup has finished, the router closes or ctx is canceled.
-//
-// If the handlers have subscribed, it also makes sure that finishStartup has completed. The caller can then tell
-// from isClosing whether a rejected warning has failed the startup.
-func (r *Router) awaitStartup(ctx context.Context) {
-	awaitAll(ctx, r.closing, r.Running())
-	if r.IsRunning() {
-		// guard.Subscribe normally calls finishStartup for the last handler, and this call only waits for the result.
-		// If a decorator has replaced a Subscribe call, the guard never sees all handlers, and this call ends the
-		// startup.
-		r.finishStartup()
-	}
-}
+func (r *Router) awaitStartup(ctx context.Context) { awaitAll(ctx, r.closing, r.Running()) }
 
 // start runs each function in a goroutine until [workers.stop] is called. The functions of one call are canceled
 // together. name identifies them in errors.

@@ -75,6 +75,7 @@ type Delivery struct {
 
 	rejectedContext context.Context // see RecordRejectedContext
 	rerunCause      error           // see RequestRerun
+	rollback        rollbackState
 
 	correlationID    string // see NoteCorrelationID
 	hasCorrelationID bool   // correlationID is set; it is empty if a middleware has removed the ID

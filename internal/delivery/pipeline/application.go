@@ -25,6 +25,10 @@ var errCompensated = fmt.Errorf("the message is dead, and was compensated or has
 // outsideMiddlewares runs directly outside the application's middlewares. They can replace or drop an error, so it
 // corrects their result with what [Stages.insideMiddlewares] has recorded.
 func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
+	if s.Application.PassesAgain {
+		next = passAgainAfterRollback(next)
+	}
+
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		d := delivery.FromContext(ctx)

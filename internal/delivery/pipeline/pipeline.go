@@ -85,6 +85,8 @@ type Application struct {
 	HasCustomID bool
 	// IsLeased is set if its handler runs in leased mode.
 	IsLeased bool
+	// PassesAgain is set if its middlewares run again after a transaction of several messages is rolled back.
+	PassesAgain bool
 }
 
 // Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the following stages.

@@ -86,6 +86,7 @@ var RiskEvents = []string{
 	"watermill_amqp_discards_nacks",
 	"watermill_amqp_no_confirms",
 	"watermill_amqp_quorum_marshaler",
+	"watermill_amqp_recovery_enabled",
 	"watermill_amqp_topology_differs",
 	"watermill_amqp_version_unknown",
 	"watermill_sql_queue_loses_messages",

@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -37,6 +38,7 @@ type application struct {
 	config     router.Config
 	subscriber router.SubscriberConfig
 	around     []message.HandlerMiddleware // for each delivery of "a"
+	outermost  []message.HandlerMiddleware // for every message, and visible to the router
 	batchError bool                        // a batch handler reports which message has failed
 
 	eventRenamed atomic.Bool // a cqrs processor ignores "a"
@@ -57,6 +59,7 @@ type application struct {
 	mu         sync.Mutex
 	actions    map[string][]action // by message ID
 	runs, seen []string
+	rolledBack map[*delivery.Delivery]*visit
 	rendezvous *rendezvous
 	evidence   evidence
 }
@@ -70,10 +73,12 @@ type evidence struct {
 	transactions map[string][]*sql.Tx // for each call of the handler, by message ID
 }
 
-// A visit is one pass of a message through the middlewares. It can call the handler several times, as after a failed batch.
+// A visit is one try of a message. After the rollback of a shared transaction or a batch, it continues with another pass
+// through the middlewares, and so calls the handler again.
 type visit struct {
 	*replica
 	action func() action
+	around message.HandlerMiddleware // may be nil
 }
 
 func visitIn(ctx context.Context) *visit {
@@ -111,15 +116,23 @@ func (a *application) middleware(p *replica) message.HandlerMiddleware {
 			a.active.Add(1)
 			defer a.active.Add(-1)
 
-			v := &visit{replica: p, action: sync.OnceValue(func() action { return a.nextAction(idOf(msg)) })}
+			d := delivery.FromContext(msg.Context())
+			v, next := a.admit(p, d, idOf(msg), next)
 			msg.SetContext(context.WithValue(msg.Context(), (*visit)(nil), v))
-			return a.admit(idOf(msg), next)(msg)
+
+			produced, err := next(msg)
+			if d.IsEndingPass() {
+				a.mu.Lock()
+				defer a.mu.Unlock()
+				a.rolledBack[d] = v
+			}
+			return produced, err
 		}
 	}
 }
 
-// admit records a delivery, and wraps next as the story requires.
-func (a *application) admit(id string, next message.HandlerFunc) message.HandlerFunc {
+// admit begins or continues a visit, and wraps next as the story requires.
+func (a *application) admit(p *replica, d *delivery.Delivery, id string, next message.HandlerFunc) (*visit, message.HandlerFunc) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -127,15 +140,31 @@ func (a *application) admit(id string, next message.HandlerFunc) message.Handler
 		next = a.rendezvous.before(next)
 	}
 
-	if id == "a" {
-		a.evidence.fromBroker = append(a.evidence.fromBroker, a.broker.unacked.Load() > 0)
-		if len(a.around) > 0 {
-			next = a.around[0](next)
-			a.around = a.around[1:]
-		}
+	v := a.rolledBack[d]
+	delete(a.rolledBack, d)
+	if v == nil {
+		v = a.newVisit(p, id)
 	}
 
-	return next
+	if v.around != nil {
+		next = v.around(next)
+	}
+	return v, next
+}
+
+// newVisit records a delivery. The caller holds a.mu.
+func (a *application) newVisit(p *replica, id string) *visit {
+	v := &visit{replica: p, action: sync.OnceValue(func() action { return a.nextAction(id) })}
+	if id != "a" {
+		return v
+	}
+
+	a.evidence.fromBroker = append(a.evidence.fromBroker, a.broker.unacked.Load() > 0)
+	if len(a.around) > 0 {
+		v.around = a.around[0]
+		a.around = a.around[1:]
+	}
+	return v
 }
 
 func (a *application) nextAction(id string) (next action) {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -55,6 +56,7 @@ func newCell(t *testing.T, at coordinates, db *harness.Database, repetition int)
 		broker:     &broker{},
 		subscriber: at.mode.config,
 		actions:    map[string][]action{"a": at.scenario.handler},
+		rolledBack: map[*delivery.Delivery]*visit{},
 		stalled:    make(chan struct{}, 1),
 		proceed:    make(chan struct{}),
 		evidence:   evidence{transactions: map[string][]*sql.Tx{}},

@@ -74,7 +74,8 @@ var differences = []difference{
 		reason: "The inbox has taken responsibility for the message, and released programs compensate each of its " +
 			"dead letters.",
 		changes: map[string]outcome{
-			"A28 poison queue takes the message": {hooks: "a", states: "a dead"},
+			"A21 poison queue spares the neighbor": {hooks: "a", states: "a dead"},
+			"A28 poison queue takes the message":   {hooks: "a", states: "a dead"},
 			"B6 dead-letter topic and requeue": {
 				runs: "a", effects: none, events: none, hooks: "a", states: "a dead", seen: "100 from payments [a dead]",
 			},

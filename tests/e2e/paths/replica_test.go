@@ -68,7 +68,10 @@ func (c *cell) start() {
 	r, err := router.New(cfg, c.log)
 	require.NoError(c.t, err)
 
-	c.addHandler(r, p).AddMiddleware(c.middleware(p))
+	handler := c.addHandler(r, p)
+	handler.AddMiddleware(c.outermost...)
+	handler.AddMiddleware(c.middleware(p))
+
 	running, err := testutil.Start(context.Background(), r)
 	require.NoError(c.t, err)
 

@@ -149,7 +149,8 @@ func accepting(event string) func(*cell) {
 }
 
 func poisonQueue(c *cell) {
-	queue, err := builtin.PoisonQueue(&c.letters, "poison")
+	// The router cannot see a poison queue inside another middleware, so it needs the filter.
+	queue, err := builtin.PoisonQueueWithFilter(&c.letters, "poison", middleware.ShouldDeadLetter)
 	require.NoError(c.t, err)
 	c.around = append(c.around, queue)
 }

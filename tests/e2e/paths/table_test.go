@@ -36,6 +36,7 @@ var (
 		guardScenarios, databaseScenarios, messageScenarios, refundScenarios, middlewareScenarios,
 		originScenarios, goChannelScenarios, conflictScenarios, completeScenarios, jobScenarios,
 		successScenarios,
+		rollbackScenarios,
 	)
 )
 

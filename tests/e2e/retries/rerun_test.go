@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -54,7 +55,7 @@ func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
 				produced, err := next(m)
-				if err != nil {
+				if err != nil && !inbox.Transient(err) {
 					failed.add(m.UUID)
 				}
 				return produced, err
@@ -70,7 +71,7 @@ func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 		advance(time.Second)
 		require.ElementsMatch(t, []string{"first", "a", "b", "poison", "a", "b", "poison"}, runs.all())
 		require.Equal(t, []string{"first=10", "a=10", "b=10"}, a.effects.all())
-		require.Equal(t, []string{"poison"}, failed.all(), "a circuit breaker must not see errors for healthy messages")
+		require.Equal(t, []string{"poison"}, failed.all(), "a healthy message gets only a transient error")
 	})
 }
 
