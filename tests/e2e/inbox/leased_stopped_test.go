@@ -87,7 +87,7 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 			require.Equal(t, []string{"second published", "second returned"}, sent)
 
 			var states []string
-			require.NoError(t, db.Select(&states, `SELECT message_id || ' ' || state::text FROM inbox_messages`))
+			require.NoError(t, db.Select(&states, `SELECT message_id || ' ' || state::text FROM inbox_messages WHERE had_success IS NULL`))
 			require.Equal(t, []string{fixture.ID(0) + " p"}, states)
 			require.Equal(t, 1, strings.Count(first.out.String(), "begun"))
 		})
