@@ -63,6 +63,7 @@ func (t *tx) registerHook(ctx context.Context, h hook) error {
 	// Tell the context's observer, if it has one, that the handler has registered a callback. throttle.Intake needs to
 	// know of such effects, because a second run of the handler would repeat them.
 	txmark.NoteEffect(ctx)
+	t.uses.Note()
 
 	if t.session() == nil {
 		t.appendHook(h)

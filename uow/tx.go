@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 )
 
@@ -51,6 +52,9 @@ type tx struct {
 	// rejected calls without it. The transaction then fails, even if the caller ignores the error.
 	rejectedCall atomic.Pointer[ambient.Rejection]
 	watch        ambient.Watch
+
+	// uses lets the stages inspect the callers that use a handler's transaction. Every way of using it must call Note.
+	uses txmark.Uses
 
 	// In a dry run, these two decide whether an outgoing message commits separately; see usedOnlyDryRun.
 	usedDryRun        atomic.Bool // a write to the dry run's database has had this transaction's context

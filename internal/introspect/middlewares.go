@@ -53,6 +53,24 @@ func HasMiddlewares(router any, handler string) bool {
 	})
 }
 
+// HasMiddleware reports whether a *message.Router applies a middleware to a handler that is a value of the given
+// method, as [IsMethodValue] does. If the router's list is unreadable, [CustomMiddlewares] reports that.
+func HasMiddleware(router any, handler string, method any) bool {
+	list, _ := readMiddlewares(router, handler)
+	return slices.ContainsFunc(list, func(f *runtime.Func) bool { return isValueOf(f, method) })
+}
+
+// IsMethodValue reports whether the function fn is a method value, such as d.Middleware, of the method expression
+// method, such as (*Deduplicator).Middleware.
+func IsMethodValue(fn, method any) bool { return isValueOf(functionOf(fn), method) }
+
+func isValueOf(f *runtime.Func, method any) bool {
+	return f != nil && f.Name() == functionOf(method).Name()+methodValueSuffix
+}
+
+// methodValueSuffix is what the compiler adds to the name of a method value.
+const methodValueSuffix = "-fm"
+
 // readMiddlewares returns the functions of the middlewares that apply to a handler: the router-level ones and its own.
 // An element is nil if the runtime cannot identify the function. It holds Watermill's own lock while it reads the list.
 func readMiddlewares(router any, handler string) (functions []*runtime.Func, err error) {
@@ -82,8 +100,7 @@ func readMiddlewares(router any, handler string) (functions []*runtime.Func, err
 
 // describeFunc adds the position to a function's name, because a closure has no useful name.
 func describeFunc(f *runtime.Func) string {
-	// The compiler adds "-fm" to the name of a method value.
-	name, isMethod := strings.CutSuffix(path.Base(f.Name()), "-fm")
+	name, isMethod := strings.CutSuffix(path.Base(f.Name()), methodValueSuffix)
 	if isMethod { // a method value has no position
 		return name
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -107,7 +108,47 @@ var middlewareScenarios = []scenario{
 		then:    all(awaitDeadRow, (*cell).replayAll, (*cell).resend, seeDeadRows, discardAll),
 		want:    once(outcome{runs: "a", seen: "dead: [reused-HASH]"}),
 	},
+	{
+		name:    "A28 B14 Retry inside the transaction",
+		needs:   transaction,
+		handler: []action{fail, writeInside(builtin.Retry{MaxRetries: 1}.Middleware)},
+		then:    all(redeploy, (*cell).retry, (*cell).retry, (*cell).seeStates, redeploy, (*cell).replay),
+		want:    once(outcome{runs: "a a a", seen: "a dead"}),
+	},
+	{
+		name:    "A28 B14 poison queue inside the transaction",
+		needs:   transaction,
+		handler: []action{fail, writeInsidePoisonQueue},
+		then:    all(redeploy, (*cell).retry, (*cell).retry, (*cell).seeStates, redeploy, (*cell).replay),
+		want:    once(outcome{runs: "a a a", seen: "a dead"}),
+	},
 	rejectedBeforeTenant,
+}
+
+// redeploy replaces the replica, as a change to the handler's wrappers does.
+func redeploy(c *cell) {
+	c.stop()
+	c.start()
+}
+
+// writeInside returns an action that writes inside wrap, and fails after its first write.
+func writeInside(wrap message.HandlerMiddleware) action {
+	return func(c *call) error {
+		result := errUnavailable
+		_, err := wrap(func(msg *message.Message) ([]*message.Message, error) {
+			defer func() { result = nil }()
+			return nil, errors.Join(c.write(msg.Context(), "effect", idOf(msg)), result)
+		})(c.msg)
+		return err
+	}
+}
+
+func writeInsidePoisonQueue(c *call) error {
+	queue, err := builtin.PoisonQueue(&fake.Publisher{}, "poison")
+	if err != nil {
+		return err
+	}
+	return writeInside(queue)(c)
 }
 
 // withoutNeighbor delays "a" until its neighbor has finished, because a batch's commit affects all of its messages.

@@ -64,7 +64,8 @@ var middlewarePatterns = []pattern{
 		a.consume(a.failing(1), must(wm.PoisonQueueWithFilter(a.broker, "out", func(error) bool { return false })))
 	}},
 	{
-		name: "Deduplicator", plain: "b c", verdict: reported, event: "error:message_dead_error_swallowed", ours: "b c dead:a", noKills: true,
+		name: "Deduplicator", plain: "b c", noKills: true,
+		verdict: reported, event: "error:deduplicator_drops_retries", ours: "b c dead:a", rejected: "run-failed",
 		program: func(a *app) {
 			a.consume(a.failing(1), new(wm.Deduplicator).Middleware)
 			a.running = append(a.running, a.awaitIdle, func() { // it drops a replay too
@@ -74,9 +75,10 @@ var middlewarePatterns = []pattern{
 	},
 	{
 		name: "Deduplicator and a stored retry", plain: "b c", verdict: reported, event: "error:message_dead_error_swallowed", ours: "b c dead:a", noKills: true,
-		configure: func(_ *app, cfg *router.Config) {
+		configure: func(a *app, cfg *router.Config) {
 			cfg.Retry.Tries = 1
 			cfg.Retry.Aside = router.On
+			acceptDeduplicator(a, cfg)
 		},
 		program: func(a *app) { a.consume(a.failing(1), new(wm.Deduplicator).Middleware) },
 	},
@@ -153,7 +155,8 @@ var middlewarePatterns = []pattern{
 	{
 		name: "middleware replaces output behind a Deduplicator", plain: "out:a! out:b! out:c!", noKills: true,
 		verdict: reported, event: "error:middleware_misses_output", ours: "out:a out:b out:c", rejected: "run-failed",
-		program: func(a *app) { a.transform(echo, new(wm.Deduplicator).Middleware, replaceOutput) },
+		configure: acceptDeduplicator,
+		program:   func(a *app) { a.transform(echo, new(wm.Deduplicator).Middleware, replaceOutput) },
 	},
 	{
 		name: "middleware renames output", plain: "out:a out:b out:c", verdict: reported, event: "error:middleware_misses_output", ours: "out:a out:b out:c", rejected: "run-failed",
@@ -252,4 +255,8 @@ func eachOutput(fn func(*message.Message)) message.HandlerMiddleware {
 			return produced, err
 		}
 	}
+}
+
+func acceptDeduplicator(_ *app, cfg *router.Config) {
+	cfg.AcceptWarnings = append(cfg.AcceptWarnings, "deduplicator_drops_retries")
 }
