@@ -115,7 +115,8 @@ var assetFiles embed.FS
 // Message contents are always rendered as text, and a content security policy allows only scripts
 // from the console's own origin. No keyboard shortcut runs an action.
 //
-// If a table or privilege is missing, the pages that need it fail, and name the remedy.
+// If a table or privilege is missing, the pages that need it fail, and name the remedy. Every action
+// first checks the schema version, and changes nothing if the tables belong to another release.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.validateAndSetDefaults()
 	if err != nil {

@@ -92,10 +92,16 @@ func submissionDigest(r *http.Request) string {
 }
 
 // submittedOnce wraps the handler of a POST route. It parses the form, and calls next unless the browser has submitted
-// the same form before. A request without a form ID comes from a script, and always runs.
+// the same form before, or the tables have another schema version. A request without a form ID comes from a script, and
+// is never taken for a repetition.
 func (c *console) submittedOnce(next func(http.ResponseWriter, *http.Request, Access)) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.parseFormOrRespond(w, r, a) {
+			return
+		}
+
+		// This check precedes the cookie, so that the user can submit the form again after a migration.
+		if !c.checkVersionOrRespond(w, r, a) {
 			return
 		}
 
