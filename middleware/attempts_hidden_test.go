@@ -230,7 +230,8 @@ func TestA28_DeduplicatorDoesNotHideAFailureAfterTheCommit(t *testing.T) {
 	}
 
 	inEachAssembly(t, func(t *testing.T, b *bench, assemble assembly) {
-		deduplicate := new(builtin.Deduplicator).Middleware
+		// The function hides the Deduplicator from the chain, which would reject it.
+		deduplicate := func(next message.HandlerFunc) message.HandlerFunc { return new(builtin.Deduplicator).Middleware(next) }
 
 		startRouter(t, writeEffect, assemble(t, b, deduplicate, failAfterward)...).requireAcked(t, "m")
 

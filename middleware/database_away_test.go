@@ -95,21 +95,23 @@ func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 			b := newBench(t)
 			f := newFlakyDatabase(b)
 			f.fault = fault
-			f.begin.Store(12)
 
 			s := startRouter(t, writeEffect, b.fullChain(t, func(c *middleware.ChainConfig) {
 				c.DeadLetterPublisher = fake.Forbidden(t)
 				c.Retry.Interval = time.Hour
 				c.DeadLetterTopic = "dead"
 			})...)
+			s.requireAcked(t, "first", "the chain checks its database")
+			f.begun.Store(0)
+			f.begin.Store(12)
 
 			s.requireAcked(t, "m")
 
 			require.Equal(t, int32(13), f.begun.Load())
-			b.requireEffects(t, "m")
+			b.requireEffects(t, "first", "m")
 			logged := b.log.Count("error", "Database is away", "message_uuid=m", "consumer=consumer", "next_try_in=")
 			require.Equal(t, 10, logged, "further retries wait for a summary: %s", b.log)
-			b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1})
+			b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 2})
 		})
 	}
 }

@@ -56,8 +56,7 @@ func (a internalAPI) CanAutocommit(ctx context.Context) bool {
 	if a.work.overflow == nil { // a custom adapter, or SQLite, which is excluded too
 		return false
 	}
-	_, leaseNeedsFullPool := a.work.gate.LeaseWait(ctx)
-	return !leaseNeedsFullPool
+	return !a.work.needsOverflow(ctx)
 }
 
 // DeferSetup queues a statement in the transaction of ctx, to save a round trip. The driver later sends it together

@@ -16,7 +16,9 @@ func (a internalAPI) CheckConnection(ctx context.Context) error {
 }
 
 func (w *UnitOfWork) checkConnection(ctx context.Context) error {
-	if std, ok := w.beginner.(stdBeginner); ok {
+	// The test for a pooler needs a connection of the pool itself. If ctx must not wait for one, a later statement runs
+	// that test, as it does for any busy pool.
+	if std, ok := w.beginner.(stdBeginner); ok && !w.needsOverflow(ctx) {
 		if err := std.statements.rejectUnsafePooler(ctx); err != nil {
 			return err
 		}

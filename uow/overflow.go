@@ -91,6 +91,15 @@ func (o *overflowPool) removeUser() {
 	}
 }
 
+// needsOverflow reports whether a transaction with ctx may take the overflow connection, because the pool is full.
+func (w *UnitOfWork) needsOverflow(ctx context.Context) bool {
+	if w.overflow == nil {
+		return false
+	}
+	_, leaseNeedsFullPool := w.gate.LeaseWait(ctx)
+	return leaseNeedsFullPool
+}
+
 // beginOrOverflow begins the transaction on the pool, like [ownTx.beginOnPool]. If a lease depends on the transaction
 // and the pool is full, it waits only briefly, and then begins on the overflow connection.
 func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {

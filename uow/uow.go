@@ -190,7 +190,8 @@ func (w *UnitOfWork) Ping(ctx context.Context) error {
 // close the rows.
 //
 // Look returns [errors.ErrUnsupported] if the driver cannot run the query that way, or cannot do so
-// safely behind a connection pooler. See [Looker].
+// safely behind a connection pooler. See [Looker]. It also does so if ctx must not wait for a full pool,
+// because only Do can use the connection outside the pool; see [ownTx.beginOrOverflow].
 func (a internalAPI) Look(ctx context.Context, query string, args ...any) (Rows, error) {
 	if err := a.work.Validate(); err != nil {
 		return nil, err
@@ -198,6 +199,9 @@ func (a internalAPI) Look(ctx context.Context, query string, args ...any) (Rows,
 
 	l, ok := a.work.beginner.(Looker)
 	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	if a.work.needsOverflow(ctx) {
 		return nil, errors.ErrUnsupported
 	}
 	if a.work.steps != nil {
