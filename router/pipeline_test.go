@@ -49,12 +49,12 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
 	require.NoError(t, err)
 
-	// The router names consumers itself, so it lacks the stage in chain.go.
+	// The router names consumers itself, and checks its database at startup, so it lacks those two stages of a chain.
 	want := slices.DeleteFunc(testutil.Receive(t, "the handler's call stack", layers), func(file string) bool {
-		return strings.HasPrefix(file, "chain.go:")
+		return strings.HasPrefix(file, "chain.go:") || strings.HasPrefix(file, "chain_database.go:")
 	})
 	require.Contains(t, want[0], "settle.go:")
-	require.Contains(t, want[len(want)-1], "application.go:")
+	require.Contains(t, want[len(want)-1], "placement.go:")
 	require.Equal(t, slices.Compact(want), got)
 }
 
