@@ -87,6 +87,7 @@ func (r *Router) logPredictedRejections() {
 			}
 		}
 		r.warnOfOutputMiddlewares(&predicted, logger)
+		r.warnOfDeduplicator(&predicted, logger)
 	}
 }
 

@@ -133,6 +133,8 @@ func reportPause(d *delivery.Delivery, msg *message.Message, err error) {
 // It also records the message's correlation ID, which the outbox copies to outgoing messages. Watermill's CorrelationID
 // middleware cannot do that: it runs outside the transaction, after those messages have been stored.
 func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
+	next = s.Placement.wrap(next)
+
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		d := delivery.FromContext(ctx)
