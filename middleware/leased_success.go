@@ -119,7 +119,7 @@ func (h *leasedRun) abandonSuccess(msg *message.Message, cause error) error {
 	}
 
 	// CountAsAttempt keeps a transient cause from leading to a redelivery.
-	err := Permanent(fmt.Errorf("the handler has succeeded, but its result is not recorded: %w", pipeline.CountAsAttempt(cause)))
+	err := Permanent(fmt.Errorf("the handler's success could not be recorded: %w", pipeline.CountAsAttempt(cause)))
 	halt := delivery.Halt{Reason: delivery.Succeeded, Err: err}
 
 	// Without the lease, a duplicate could run before the message is dead.

@@ -31,8 +31,8 @@ type Stages struct {
 	SubscriberTx *SubscriberTx
 	// Unpublishable keeps a message from committing again if its output has found no publisher.
 	Unpublishable *Unpublishable
-	// Placement fails a handler that has a middleware such as Watermill's Retry inside its transaction. It is nil in
-	// leased mode, and for a batch handler, whose caller makes the check.
+	// Placement fails a handler that has a middleware such as Watermill's Retry inside its transaction. It is nil
+	// for a batch handler, whose caller makes the check.
 	Placement *Placement
 	// CheckReadable returns an error for a message that the marshaler could not decode.
 	CheckReadable func(*message.Message) error

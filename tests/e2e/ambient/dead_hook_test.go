@@ -187,7 +187,7 @@ func driverTx(ctx context.Context) database {
 	return fromSQL(tx)
 }
 
-func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
+func TestB14_RejectedWorkOfASuccessfulHandlerRunsNoHook(t *testing.T) {
 	onDrivers(t, []string{"postgres", "pgx", "pgxpool"}, func(t *testing.T, f *fixture) {
 		db := f.open(t)
 		queue := fake.NewQueue(1, 2)
@@ -206,7 +206,8 @@ func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 		})
 
 		f.await(t, log, deadRows, 2)
-		require.Equal(t, []string{"deferred constraint", "invalid output"}, f.committed(t))
+		require.Empty(t, f.committed(t))
+		require.Equal(t, 2, f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
 	})
 }
 

@@ -88,7 +88,7 @@ func TestA15_OnCompleteFailsIfItUsesTheHandlersContext(t *testing.T) {
 
 				s.deliver("17")
 
-				s.requireRefused("the library rejected a call")
+				s.requireRefused("the handler's success could not be recorded")
 				require.Empty(t, s.outboxIDs())
 			})
 		})

@@ -116,6 +116,13 @@ var middlewareScenarios = []scenario{
 		want:    once(outcome{runs: "a a a", seen: "a dead"}),
 	},
 	{
+		name:    "A28 B14 poison queue around a leased handler",
+		needs:   noTransaction,
+		handler: []action{failInsidePoisonQueue},
+		then:    all((*cell).seeStates, func(c *cell) { c.send(c.a) }),
+		want:    once(outcome{runs: "a a", effects: "a a", seen: "a dead"}), // the story counts each nil as a call
+	},
+	{
 		name:    "A28 B14 poison queue inside the transaction",
 		needs:   transaction,
 		handler: []action{fail, writeInsidePoisonQueue},
@@ -141,6 +148,16 @@ func writeInside(wrap message.HandlerMiddleware) action {
 		})(c.msg)
 		return err
 	}
+}
+
+func failInsidePoisonQueue(c *call) error {
+	queue, err := builtin.PoisonQueue(&fake.Publisher{}, "poison")
+	if err != nil {
+		return err
+	}
+
+	_, err = queue(func(*message.Message) ([]*message.Message, error) { return nil, errUnavailable })(c.msg)
+	return err
 }
 
 func writeInsidePoisonQueue(c *call) error {
