@@ -241,7 +241,7 @@ func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 
 		f.await(t, log, deadRows, 6)
 		require.Equal(t, []string{"own error"}, f.committed(t), log)
-		require.Equal(t, 5, f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
+		require.Equal(t, 5, f.count(t, deadRows+" AND last_error LIKE 'the dead hook did not run, because the error says%'"))
 	})
 }
 
