@@ -72,11 +72,14 @@ func (s *forwarderSession) Penalty(row *queue.Row) int {
 	return s.outageDetector.Penalty(row.Lease.Seq)
 }
 
-// Admit implements [queue.Supervisor]. It refuses a row if its topic is paused, if the topic's breaker is open, or if
-// the throttle delays the row.
+// Admit implements [queue.Supervisor]. It refuses a row if its topic is paused, if its handler on a GoChannel is
+// stopping, if the topic's breaker is open, or if the throttle delays the row.
 func (s *forwarderSession) Admit(row *queue.Row) (delay time.Duration, admitted bool) {
 	if s.withdrawIfPaused(row) {
 		return 0, false
+	}
+	if s.audienceOf(row).IsStopping() {
+		return stoppingDelay, false
 	}
 
 	topic := row.Envelope.Topic

@@ -42,6 +42,10 @@ func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
 
 // Deliver implements [queue.Destination]. It passes one row to the publisher.
 func (s *forwarderSession) Deliver(ctx context.Context, row *queue.Row) queue.Result {
+	if audience := s.audienceOf(row); !audience.IsEmpty() {
+		return s.deliverToAudience(ctx, row, audience)
+	}
+
 	err := s.f.publish(ctx, row)
 	return s.judge(ctx, row, err)
 }
@@ -92,9 +96,9 @@ type EachPublisher interface {
 
 // CanGroup implements [queue.Grouper]. A row that is being retried cannot share a PublishEach call, unless only
 // [ErrBusy] delayed it. The row may have made the publisher panic, and a panic in a shared call cannot be attributed to
-// one row.
+// one row. Neither can a row that must wait for acks.
 func (s *forwarderSession) CanGroup(row *queue.Row) bool {
-	return s.f.eachPublisher != nil && s.f.breakers.OnlyDeferred(outageRow(row))
+	return s.f.eachPublisher != nil && s.f.breakers.OnlyDeferred(outageRow(row)) && s.audienceOf(row).IsEmpty()
 }
 
 // DeliverGroup implements [queue.Grouper], with a single PublishEach call.

@@ -15,6 +15,7 @@ import (
 // and a broker:
 //
 //   - forwarder_publish.go makes it the [queue.Destination] and the [queue.Grouper].
+//   - forwarder_acks.go waits for the handlers on a GoChannel.
 //   - forwarder_outage.go turns publish errors into results, and makes it the [queue.Supervisor].
 //   - forwarder_topics.go makes it the [queue.Source], which leaves out paused and excluded topics.
 //   - forwarder_wake.go makes it the [queue.Watcher], and connects it to its [queue.Peers].
@@ -25,6 +26,8 @@ type forwarderSession struct {
 	engine *queue.Engine
 	runCtx context.Context // canceled when the drain begins, before publish calls are canceled
 	peers  *forwarderPeers // nil in RunOnce
+
+	awaitsAcks bool // false in RunOnce; see [forwarderSession.audienceOf]
 
 	mu              sync.Mutex
 	outageDetector  *outage.Detector
@@ -85,6 +88,8 @@ func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 
 // run runs the engine, and applies pauses and resumes, until ctx is canceled or the schema version changes.
 func (s *forwarderSession) run(ctx context.Context) error {
+	s.awaitsAcks = true
+
 	// The store signals a commit to only one of its forwarders, which then wakes the others, its peers.
 	leavePeers := s.joinPeers()
 	defer leavePeers()

@@ -48,6 +48,13 @@ var (
 	}
 )
 
+var logNotReceived = logline.Info{
+	Event:   "outbox_message_not_received",
+	Message: "WARNING: an outbox message missed its handler",
+	Detail:  "A message was published to a GoChannel, but a wrapper of the publisher or the subscriber did not pass its ID to an idle handler within PublishTimeout. The message counts as published. If the wrapper still holds it, a restart loses it.",
+	Remedy:  "Filter messages in a middleware instead of a wrapper, and keep their IDs. If the wrapper delays messages, raise ForwarderConfig.PublishTimeout.",
+}
+
 var logFilterIgnored = logline.Info{
 	Event:   "outbox_filter_ignored",
 	Message: "WARNING: outbox source ignores the topic filter",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/inprocess"
 )
 
 // This file has the life of one handler's subscription, from its first message to its shutdown. A rescue moves the
@@ -40,6 +41,8 @@ type subscription struct {
 	canStore        bool          // the inbox can store and deliver the broker's messages
 	prepared        chan struct{} // closed once canStore is set
 	deliveryAllowed chan struct{} // closed once the handler may receive all messages; see pump
+
+	receiver *inprocess.Receiver // nil unless the forwarders wait for the handler's acks; see registerReceiver
 
 	healthLabel string       // names the handler in health errors
 	brokerCheck *brokerCheck // nil if the subscriber cannot be checked
@@ -205,6 +208,8 @@ func (s *subscription) pump(ctx context.Context) {
 			if !s.setUpAtFirstMessage(msg) {
 				return
 			}
+
+			s.receiver.Received(msg)
 
 			// Until delivery is allowed, only a message that needs a rescue may pass. Any other message waits here.
 			if pendingStart != nil && !s.needsRescue(msg) {

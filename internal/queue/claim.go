@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
@@ -236,7 +235,11 @@ func (r *run) planNextClaim() (limit, perKey int, wait time.Duration) {
 		return min(probes, cfg.Batch), onePerKey, 0
 	}
 
-	room := min(cfg.Batch, cfg.Refill.MaxLeased-len(r.leased))
+	room := cfg.Refill.MaxLeased
+	for range r.limitedRows {
+		room--
+	}
+	room = min(room, cfg.Batch)
 	if room < cfg.Refill.MinClaimRows || r.atByteLimit() {
 		return 0, 0, cfg.Poll
 	}
@@ -251,7 +254,7 @@ func (r *run) planNextClaim() (limit, perKey int, wait time.Duration) {
 // which case it must not claim more. The largest row is not counted, so that one slow, oversized
 // message does not stop all others. The caller must hold r.mu.
 func (r *run) atByteLimit() bool {
-	total, largest := totalAndLargestBytes(maps.Values(r.leased))
+	total, largest := totalAndLargestBytes(r.limitedRows)
 	return total-largest >= r.cfg.BatchBytes
 }
 

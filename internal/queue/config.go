@@ -52,7 +52,7 @@ type Config struct {
 
 // Refill holds the thresholds that keep the workers supplied with rows.
 type Refill struct {
-	MaxLeased    int // the engine leases at most this many rows
+	MaxLeased    int // the engine leases at most this many rows, apart from late ones; see [Engine.LateRows]
 	MinClaimRows int // a claim waits until it can lease this many rows
 	MinWriteRows int // this many completed rows are written without waiting for more
 }

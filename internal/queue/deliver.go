@@ -12,18 +12,19 @@ import (
 // This file passes leased rows to the destination, and turns each result into an update of the table. The updates are
 // only buffered here; [Engine.flush] writes them later.
 
-// deliverFirst delivers lane[0], and reports whether the caller can continue with the next row. If not, the rest of the
-// lane has been released or is held. ctx is canceled only when the graceful shutdown times out.
-func (e *Engine) deliverFirst(ctx context.Context, lane []*Row) bool {
+// deliverFirst delivers lane[0], and returns [Complete] if the caller can continue with the next row. After [Await],
+// the caller must wait for the row. Otherwise the rest of the lane has been released or is held. ctx is canceled only
+// when the graceful shutdown times out.
+func (e *Engine) deliverFirst(ctx context.Context, lane []*Row) Result {
 	if !e.beginDelivery(lane) {
-		return false
+		return Released()
 	}
 
 	// No retry can repair metadata that cannot be decoded. A dead row does not block its key, so the lane continues.
 	row := lane[0]
 	if row.Fault != nil {
 		e.rejectUndecodable(row)
-		return true
+		return Completed()
 	}
 
 	returned := false
@@ -37,7 +38,7 @@ func (e *Engine) deliverFirst(ctx context.Context, lane []*Row) bool {
 	returned = true
 
 	e.recordResult(row, result)
-	return result.Action == Complete
+	return result
 }
 
 // deliverGroup delivers rows of one topic with a single call. ctx is canceled only when the graceful shutdown times out.
@@ -97,7 +98,7 @@ func (e *Engine) beginDelivery(lane []*Row) bool {
 	return true
 }
 
-// recordResult ends a row's delivery, and buffers the update that its result asks for.
+// recordResult ends a row's delivery, and buffers the update that its result asks for. [Await] only ends the call.
 func (e *Engine) recordResult(row *Row, result Result) {
 	var policy RetryPolicy
 	if result.Action == Reject {
@@ -107,9 +108,19 @@ func (e *Engine) recordResult(row *Row, result Result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
+	if result.Action == Await {
+		row.awaited = true
+		e.awaitedRows++
+		return
+	}
+
 	succeeded := result.Action == Complete
 	e.cfg.Telemetry.recordDelivery(row, succeeded)
-	e.adjustWorkerLimit(time.Since(row.deliveringSince), succeeded)
+	if row.awaited {
+		e.awaitedRows--
+	} else {
+		e.adjustWorkerLimit(time.Since(row.deliveringSince), succeeded)
+	}
 	row.deliveringSince = time.Time{}
 
 	switch result.Action {

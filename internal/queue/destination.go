@@ -33,6 +33,9 @@ type Result struct {
 	Err    error         // for Reject: why the delivery failed
 	Delay  time.Duration // for GiveBack; see [Release]
 	Reason string        // for GiveBack; see [Release]
+
+	// Wait is for Await. It returns Complete or GiveBack, and must return when ctx is canceled.
+	Wait func(ctx context.Context) Result
 }
 
 // Action is the kind of a [Result].
@@ -52,10 +55,17 @@ const (
 	// Hold leaves the row leased, because the destination cannot tell yet whether the failure counts. Its [Supervisor]
 	// must later call [Engine.RejectHeld] or [Engine.ReleaseHeld].
 	Hold
+
+	// Await leaves the row leased until [Result.Wait] returns its result. [Config.Timeout] does not limit that wait.
+	// Only [Destination.Deliver] may return Await, and only to [Engine.Run].
+	Await
 )
 
 // Completed returns the result that finishes a row.
 func Completed() Result { return Result{Action: Complete} }
+
+// Awaited returns the result that leaves the decision about a row to wait.
+func Awaited(wait func(context.Context) Result) Result { return Result{Action: Await, Wait: wait} }
 
 // Released returns the result that gives a row back at once, without counting a failure.
 func Released() Result { return Result{Action: GiveBack} }

@@ -21,6 +21,8 @@ type Engine struct {
 	completed int64     // the number of deliveries whose result was [Complete]
 	renewedAt time.Time // when the leases were last claimed or renewed
 
+	awaitedRows int // the number of deliveries that wait for their result; see [Await]
+
 	// These fields adapt the number of workers; see [Engine.adjustWorkerLimit]. addedWorkers is how many of the
 	// optional workers may run. quickSuccesses counts quick, successful deliveries toward adding another.
 	addedWorkers, quickSuccesses int

@@ -61,7 +61,7 @@ func (e *Engine) renew(ctx context.Context) error {
 	e.mu.Lock()
 	var leases []Lease
 	for _, row := range e.leased {
-		timedOut := row.isDelivering() && start.Sub(row.deliveringSince) >= e.cfg.Timeout
+		timedOut := row.isInCall() && start.Sub(row.deliveringSince) >= e.cfg.Timeout
 		if timedOut {
 			e.releaseQueuedLocked(row.lane[1:])
 			continue

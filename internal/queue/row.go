@@ -30,6 +30,8 @@ type Row struct {
 	lane            []*Row    // this row and those that wait behind it; nil until its delivery begins
 	doNotDeliver    bool      // completed, failed, released, lost, or blocked by a failed row
 	withdrawn       bool      // by [Engine.Withdraw]; it must not be released again
+	awaited         bool      // the delivery continues, although its result was [Await]
+	late            bool      // a row of its lane was awaited for longer than [lateAfter]
 }
 
 // DeliveringSince returns when the row's delivery began. Only that delivery may call it.
@@ -40,6 +42,9 @@ func (row *Row) isQueued() bool { return !row.doNotDeliver && row.deliveringSinc
 
 // isDelivering reports whether a delivery of the row is in progress.
 func (row *Row) isDelivering() bool { return !row.deliveringSince.IsZero() }
+
+// isInCall reports whether the destination's call for the row is in progress.
+func (row *Row) isInCall() bool { return row.isDelivering() && !row.awaited }
 
 // wasTried reports whether a delivery of the row has begun under this lease.
 func (row *Row) wasTried() bool { return row.lane != nil }

@@ -27,6 +27,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	// canceled, or when the destination panics.
 	claimCtx, stopClaiming := context.WithCancel(ctx)
 	defer stopClaiming()
+	r.stopClaiming = stopClaiming
 
 	// Deliveries in progress get DrainTimeout to finish.
 	deliverCtx, abortDeliveries := context.WithCancel(context.WithoutCancel(ctx))
@@ -44,7 +45,9 @@ func (e *Engine) Run(ctx context.Context) error {
 	defer stopMaintenance()
 
 	r.startWorker = func() {
-		r.workers.Go(func() { r.runWorker(deliverCtx, stopClaiming) })
+		r.workers.Go(func() {
+			r.stopOnPanic(func() { r.runWorker(deliverCtx) })
+		})
 	}
 
 	var background sync.WaitGroup
@@ -96,7 +99,8 @@ type run struct {
 	entries     chan queueEntry // rows for the workers; claim limits keep it from filling unless leases are lost
 	workersIdle wakeSignal      // signaled when no worker is delivering
 
-	workers sync.WaitGroup
+	workers      sync.WaitGroup     // includes the goroutines of [run.awaitLane]
+	stopClaiming context.CancelFunc // begins the shutdown
 
 	// startWorker starts one worker goroutine. It is a closure so that its callers need not carry the contexts of the
 	// shutdown stages.

@@ -158,14 +158,14 @@ func (e *Engine) OrderingKeys(leases []Lease) (keys []string) {
 	return keys
 }
 
-// OldestDelivery returns when the oldest delivery in progress began, or the current time if there is none.
+// OldestDelivery returns when the oldest running call of the destination began, or the current time if there is none.
 func (e *Engine) OldestDelivery() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	oldest := time.Now()
 	for _, row := range e.leased {
-		if row.isDelivering() && row.deliveringSince.Before(oldest) {
+		if row.isInCall() && row.deliveringSince.Before(oldest) {
 			oldest = row.deliveringSince
 		}
 	}

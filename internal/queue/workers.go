@@ -52,10 +52,24 @@ func (r *run) enqueue(ctx context.Context, rows []*Row) (allWorkersBusy bool) {
 }
 
 // runWorker delivers queued entries until the queue is closed, or until the worker limit falls below the number of
-// workers. If the destination panics, runWorker logs the panic, saves it in r.firstPanic and stops Run.
-//
-// deliverCtx is canceled when the graceful shutdown times out. stopClaiming begins that shutdown.
-func (r *run) runWorker(deliverCtx context.Context, stopClaiming context.CancelFunc) {
+// workers. deliverCtx is canceled when the graceful shutdown times out.
+func (r *run) runWorker(deliverCtx context.Context) {
+	// deliverGroup and deliverLane each count their entry with beginEntry and endEntry.
+	for entry := range r.entries {
+		if entry.isGroup {
+			r.deliverGroup(deliverCtx, entry.rows)
+		} else {
+			r.deliverLane(deliverCtx, entry.rows)
+		}
+
+		if !r.applyWorkerLimit() {
+			break
+		}
+	}
+}
+
+// stopOnPanic calls deliver. If the destination panics, it logs the panic, saves it in r.firstPanic and stops Run.
+func (r *run) stopOnPanic(deliver func()) {
 	// recover returns nil after runtime.Goexit, so only this flag tells that from a normal return.
 	returned := false
 	defer func() {
@@ -78,22 +92,10 @@ func (r *run) runWorker(deliverCtx context.Context, stopClaiming context.CancelF
 		r.stopping = true
 		r.mu.Unlock()
 
-		stopClaiming()
+		r.stopClaiming()
 	}()
 
-	// deliverGroup and deliverLane each count their entry with beginEntry and endEntry.
-	for entry := range r.entries {
-		if entry.isGroup {
-			r.deliverGroup(deliverCtx, entry.rows)
-		} else {
-			r.deliverLane(deliverCtx, entry.rows)
-		}
-
-		if !r.applyWorkerLimit() {
-			break
-		}
-	}
-
+	deliver()
 	returned = true
 }
 
@@ -112,7 +114,11 @@ func (r *run) deliverLane(deliverCtx context.Context, lane []*Row) {
 			return
 		}
 
-		if !r.deliverFirst(deliverCtx, lane) {
+		result := r.deliverFirst(deliverCtx, lane)
+		if result.Action == Await {
+			r.awaitLane(deliverCtx, lane, result.Wait)
+		}
+		if result.Action != Complete {
 			return
 		}
 

@@ -65,7 +65,7 @@ func (r *run) shouldLinger() bool {
 		return false
 	}
 
-	if r.activeEntries > 0 { // workers are delivering, so more results will follow
+	if r.activeEntries > 0 || r.awaitedRows > 0 { // rows are being delivered, so more results will follow
 		return true
 	}
 
