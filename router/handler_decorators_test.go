@@ -149,6 +149,7 @@ func TestA27_BypassedPublisherIsRejected(t *testing.T) {
 		starts         bool
 	}{
 		"another closure":                  {own: asFunc(&fake.Publisher{}), forwarder: asFunc(broker)},
+		"another instance":                 {own: &fake.Publisher{}, forwarder: broker},
 		"wrapper":                          {own: encrypted, forwarder: broker},
 		"another transform":                {own: encrypted, forwarder: replacingPayload("traced")(broker)},
 		"wrapper, in another process":      {own: encrypted},
@@ -157,7 +158,6 @@ func TestA27_BypassedPublisherIsRejected(t *testing.T) {
 
 		"the same instance":  {own: encrypted, forwarder: encrypted, starts: true},
 		"the same transform": {own: encrypted, forwarder: encrypt(broker), starts: true},
-		"another instance":   {own: &fake.Publisher{}, forwarder: broker, starts: true},
 		"in another process": {own: broker, starts: true},
 	} {
 		t.Run(name, func(t *testing.T) {

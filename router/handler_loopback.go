@@ -3,7 +3,11 @@ package router
 import (
 	"slices"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -41,11 +45,39 @@ func (h *handler) newLoopback() *delivery.Loopback {
 	return loopback
 }
 
-// brokerTopic returns the topic from which the handler receives a broker's messages. It returns "" for a handler of the
-// durable inbox, which does not read the broker's topic of the same name, and so can relay to it.
-func (p *plan) brokerTopic() string {
-	if p.transport.ReadsInbox || p.spec.inboxConsumer != "" {
+// chooseLoopbackTopic returns the topic on which an outgoing message can return to the handler through its broker, or ""
+// if there is none. p.hasOutbox must be set.
+func (p *plan) chooseLoopbackTopic(cfg Config) string {
+	spec := p.spec
+
+	// A handler of the durable inbox does not read the broker's topic of the same name, and so can relay to it.
+	if p.transport.ReadsInbox || spec.inboxConsumer != "" {
 		return ""
 	}
-	return p.spec.topic
+
+	// The route has no publisher if another process forwards the topic, and that one's broker is unknown.
+	var publishers []message.Publisher
+	if cfg.Outbox != nil {
+		publishers = append(publishers, routeOf(cfg.routes(), spec.topic).publisher)
+	}
+	if !p.hasOutbox && spec.publishTopic == spec.topic {
+		publishers = append(publishers, spec.publisher)
+	}
+
+	mayReachSubscriber := func(publisher message.Publisher) bool {
+		return !introspect.BrokersDiffer(unwrapped(publisher), unwrapped(spec.subscriber()))
+	}
+	if len(publishers) == 0 || slices.ContainsFunc(publishers, mayReachSubscriber) {
+		return spec.topic
+	}
+	return ""
+}
+
+// unwrapped returns the publisher or subscriber inside all known wrappers of v, or nil if v is nil.
+func unwrapped[T any](v T) any {
+	layers := unwrap.Layers(v)
+	if len(layers) == 0 {
+		return nil
+	}
+	return layers[len(layers)-1]
 }

@@ -81,7 +81,7 @@ func TestA27_OnlyAPublisherThatCanDifferIsRejected(t *testing.T) {
 		"same configuration": {routed: rabbit(nil), own: rabbit(nil)},
 		"unrelated setting":  {routed: rabbit(nil), own: rabbit(func(c *amqp.Config) { c.Queue.GenerateName = other })},
 		"wrapped route":      {routed: incomparablePublisher{Publisher: rabbit(nil)}, own: rabbit(nil)},
-		"same custom type":   {routed: &fake.Publisher{}, own: &fake.Publisher{}},
+		"same custom type":   {routed: &fake.Publisher{}, own: &fake.Publisher{}, differs: true},
 		"address": {
 			routed:  rabbit(nil),
 			own:     rabbit(func(c *amqp.Config) { c.Connection.AmqpURI += "other" }),

@@ -60,7 +60,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		Undecorated:  true, // the application's subscriber decorators have yet to run
 		HasInbox:     s.plan.hasInbox,
 		Loopback:     s.loopback,
-		BrokerTopic:  s.plan.brokerTopic(),
+		BrokerTopic:  s.plan.loopbackTopic,
 		Subscription: s.ctx,
 	}
 

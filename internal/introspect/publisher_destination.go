@@ -9,10 +9,10 @@ import (
 // publisher. The router uses this file to find out whether that substitution changes where or how the messages are
 // sent.
 
-// PublishersDiffer reports whether two publishers, without their wrappers, are known to send the messages of topic
-// to different places or in different formats. Publishers of different types always differ. Within one type, it
-// compares the settings for RabbitMQ and Kafka, and the identity for GoChannel and functions. Other publishers of one
-// type count as equal. Unreadable settings count as a difference.
+// PublishersDiffer reports whether two publishers, without their wrappers, may send the messages of topic to different
+// places or in different formats. Publishers of different types always differ. Within one type, it compares the
+// settings for RabbitMQ and Kafka, the identity for GoChannel and functions, and otherwise the fields. Unreadable
+// settings count as a difference.
 func PublishersDiffer(a, b any, topic string) bool {
 	if Identical(a, b) {
 		return false
@@ -23,8 +23,8 @@ func PublishersDiffer(a, b any, topic string) bool {
 	if TransportName(a) == "gochannel.GoChannel" { // each instance is a separate in-memory broker
 		return true
 	}
-	if reflect.ValueOf(a).Kind() == reflect.Func { // one function type can stand for any publisher
-		return !sameSettings(a, b)
+	if reflect.Indirect(reflect.ValueOf(a)).Kind() != reflect.Struct { // a function or channel can lead anywhere
+		return true
 	}
 
 	first, errFirst := destinationSettings(a, topic)
@@ -33,7 +33,47 @@ func PublishersDiffer(a, b any, topic string) bool {
 		return true
 	}
 
+	if first == nil {
+		return !sameFieldsAndClients(a, b)
+	}
 	return !sameSettings(first, second)
+}
+
+// sameFieldsAndClients reports whether two publishers of one struct type have equal fields, apart from their loggers.
+// A field that holds a pointer or a channel is a client, and must be identical: two pools can look alike, and still
+// lead to different databases.
+func sameFieldsAndClients(a, b any) bool {
+	// Watermill's publishers have locks and channels only in order to close. A custom publisher with a lock may itself
+	// be the destination, or be changing its fields.
+	isWatermills := TransportName(a) != ""
+	if !isWatermills && hasMutex(reflect.Indirect(reflect.ValueOf(a)).Type()) {
+		return false
+	}
+
+	fieldsB := structFields(b)
+	for i, field := range structFields(a) {
+		t := typeOf(field.Type())
+		isLogger := t.Is("watermill", "LoggerAdapter") || t.Is("log/slog", "Logger")
+		servesClose := isWatermills && (t.Package == "sync" || field.Kind() == reflect.Chan)
+		if !isLogger && !servesClose && !sameField(field, fieldsB[i]) {
+			return false
+		}
+	}
+
+	return true
+}
+
+// sameField compares two values of one field, a client by its identity.
+func sameField(a, b reflect.Value) bool {
+	value := a
+	if a.Kind() == reflect.Interface {
+		value = a.Elem()
+	}
+
+	if isClient := value.Kind() == reflect.Pointer || value.Kind() == reflect.Chan; isClient {
+		return a.Equal(b)
+	}
+	return comparison{}.same(a, b, 0)
 }
 
 // destinationSettings returns the settings that decide where and how a publisher sends the messages of topic, or nil
