@@ -20,7 +20,8 @@ import (
 // Besides a failed insert, the causes are:
 //   - A returned message is a duplicate.
 //   - A handler cancels or reschedules a message that an earlier handler returned.
-//   - A handler writes to the outbox after an earlier one returned a message with an ordering key.
+//   - A handler writes to the outbox after an earlier one returned a message with an ordering key. A derived key
+//     counts only if the later message has it too.
 var errBufferedOutput = errors.New("the returned messages could not be inserted together")
 
 // enableOutputBuffer sets t.output, which lets the outbox buffer the returned messages until [sharedTx.flushOutput]. A

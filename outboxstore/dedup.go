@@ -54,8 +54,9 @@ func (o Outcome) String() string {
 // Result is the result of appending one envelope.
 type Result struct {
 	Outcome Outcome
-	// Envelope is the caller's envelope, with the same Message pointer and any inherited tenant, if a
-	// new row was inserted. Otherwise it is the envelope that was stored earlier.
+	// Envelope is the caller's envelope, with the same Message pointer and any inherited tenant or
+	// derived ordering key, if a new row was inserted. Otherwise it is the envelope that was stored
+	// earlier.
 	Envelope Envelope
 	// Seq is the row's sequence number. Rows with the same ordering key are published in Seq order.
 	Seq int64
@@ -119,6 +120,10 @@ func (d *sqlDedup) append(ctx context.Context, given []Envelope) ([]Result, erro
 	}
 	if len(envelopes) == 0 {
 		return nil, nil
+	}
+	if d.queue.IsOutbox() {
+		envelopes = withDerivedOrderingKeys(ctx, envelopes)
+		d.invalidateOvertakenBuffers(envelopes)
 	}
 
 	// Of several envelopes with the same ID or idempotency key, only the first is inserted. resolveRepeats gives the

@@ -33,11 +33,12 @@ type sharedTxBuffer struct {
 	txCtx context.Context // carries the shared transaction, and no other values
 
 	payloadBytes int
-	reservedSeq  int64 // a sequence number reserved before the first message with an ordering key, or 0
+	reservedSeq  int64 // a sequence number reserved before the first message with an application's ordering key, or 0
 
-	mu        sync.Mutex // other transactions call invalidateBuffersContaining
-	envelopes []Envelope
-	flushErr  error
+	mu          sync.Mutex // other transactions can invalidate the buffer
+	envelopes   []Envelope
+	derivedKeys map[string]bool // the derived ordering keys of envelopes
+	flushErr    error
 }
 
 var (
@@ -61,6 +62,24 @@ func invalidateBuffersContaining(a amendment) {
 		buf.mu.Lock()
 		if slices.ContainsFunc(buf.envelopes, isAmended) {
 			buf.flushErr = errOutputAmended
+		}
+		buf.mu.Unlock()
+	}
+}
+
+// invalidateOvertakenBuffers is called before envelopes are inserted. It makes Flush fail for every buffer that holds
+// an earlier message with one of their derived ordering keys. Only this process adds rows with those keys to its
+// transactions, so Flush needs no statement to detect them.
+func (d *sqlDedup) invalidateOvertakenBuffers(envelopes []Envelope) {
+	for entry := range openSharedTxBuffers.Range {
+		buf := entry.(*sharedTxBuffer)
+		if buf.dedup.db.Work() != d.db.Work() {
+			continue
+		}
+
+		buf.mu.Lock()
+		if slices.ContainsFunc(envelopes, func(e Envelope) bool { return buf.derivedKeys[e.OrderingKey] }) {
+			buf.flushErr = errOutputOvertaken
 		}
 		buf.mu.Unlock()
 	}
@@ -97,7 +116,7 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedTxBuffer {
 	// Flush inserts the messages of all handlers, so its context gets the transaction, but none of the first message's
 	// values, such as its trace, correlation ID and tenant.
 	withoutValues := ctxvalue.WithValuesOf(tx, context.Background())
-	buf := &sharedTxBuffer{dedup: d, txCtx: uowapi.Attach(withoutValues, tx), flushErr: checkErr}
+	buf := &sharedTxBuffer{dedup: d, txCtx: uowapi.Attach(withoutValues, tx), derivedKeys: map[string]bool{}, flushErr: checkErr}
 
 	// Without this hook, the buffer would stay in openSharedTxBuffers indefinitely. If the hook cannot be registered,
 	// do not buffer.
@@ -168,11 +187,12 @@ func (buf *sharedTxBuffer) add(ctx context.Context, envelopes []Envelope) error 
 	if err := buf.dedup.table.validateEnvelopes(ctx, envelopes); err != nil {
 		return err
 	}
+	envelopes = withDerivedOrderingKeys(ctx, envelopes)
 
-	// Before the first message with an ordering key, draw a sequence number. Flush can then tell
+	// Before the first message with an application's ordering key, draw a sequence number. Flush can then tell
 	// whether the transaction has inserted a message since, which might overtake the buffered one.
 	var reserveErr error
-	hasKey := func(e Envelope) bool { return e.OrderingKey != "" }
+	hasKey := func(e Envelope) bool { return e.OrderingKey != "" && !isDerivedOrderingKey(e.OrderingKey) }
 	if buf.reservedSeq == 0 && slices.ContainsFunc(envelopes, hasKey) {
 		const numbersToDraw = 1
 		reserveErr = buf.dedup.db.Each(ctx, "reserve", []any{numbersToDraw}, func(scan sqlrun.Scan) error {
@@ -204,6 +224,11 @@ func (buf *sharedTxBuffer) add(ctx context.Context, envelopes []Envelope) error 
 	defer buf.mu.Unlock()
 
 	buf.envelopes = append(buf.envelopes, envelopes...)
+	for _, e := range envelopes {
+		if isDerivedOrderingKey(e.OrderingKey) {
+			buf.derivedKeys[e.OrderingKey] = true
+		}
+	}
 
 	// A failed reservation is not the fault of this handler's message, because an insert without the buffer needs
 	// none. Leave the error for Flush.
@@ -230,6 +255,7 @@ func (buf *sharedTxBuffer) Flush() error {
 	reservedSeq := buf.reservedSeq
 	err := buf.flushErr
 	buf.envelopes = nil
+	clear(buf.derivedKeys)
 	buf.payloadBytes = 0
 	buf.reservedSeq = 0
 	buf.mu.Unlock()

@@ -32,6 +32,10 @@ func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
 	m := queue.Envelope(e).NewMessage()
 	m.SetContext(ctx)
 
+	if isDerivedOrderingKey(e.OrderingKey) {
+		e.OrderingKey = ""
+	}
+
 	const keyInherited = false // the idempotency key does not come from an inbox row
 	options := e.deliveryOptions(keyInherited)
 	options.Forwarded = true

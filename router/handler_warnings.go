@@ -2,7 +2,6 @@ package router
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -17,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // This file reports code that was written for Watermill's router and would silently behave
@@ -118,33 +116,6 @@ func (s *handlerSpec) setRequeuerMessageID() {
 // storesOutput reports whether the outbox receives the messages that the handler returns.
 func (p *plan) storesOutput() bool {
 	return p.hasOutbox && p.spec.publishTopic != ""
-}
-
-// warnOfUnorderedOutput logs once if the outbox does not keep the order of the handler's returned messages.
-func (h *handler) warnOfUnorderedOutput(next message.HandlerFunc) message.HandlerFunc {
-	p := &h.plan
-	receivesInOrder := p.ordering == broker.Ordered || p.transport.InFlight == 1
-
-	return func(msg *message.Message) ([]*message.Message, error) {
-		produced, err := next(msg)
-		if err != nil {
-			return produced, err
-		}
-		if len(produced) == 0 || slices.Contains(produced, nil) { // the outbox reports a nil message
-			return produced, nil
-		}
-
-		// The outbox keeps the order only of messages with an ordering key. That can matter if the input is ordered, or
-		// if one call returns several messages. Only the first message's key is checked.
-		const anyTopic = ""
-		hasOrder := receivesInOrder || len(produced) > 1
-		losesOrder := hasOrder && outboxstore.FromMessage(anyTopic, produced[0]).OrderingKey == ""
-		if losesOrder && h.markReported(logOutputUnordered.Event) {
-			logOutputUnordered.Log(h.router.logger, h.logFields())
-		}
-
-		return produced, nil
-	}
 }
 
 // warnOfOutputMiddlewares reports the middlewares that might expect the handler's returned messages.

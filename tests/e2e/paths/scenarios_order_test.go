@@ -1,5 +1,11 @@
 package paths_test
 
+import (
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
 var orderScenarios = []scenario{
 	{
 		name:    "B13 successors of a waiting message",
@@ -98,6 +104,55 @@ var orderScenarios = []scenario{
 		},
 		want: inOrder(outcome{runs: "a a b c", effects: "a b c"}),
 	},
+	{
+		name:    "C7 output inherits the order",
+		given:   ordered,
+		handler: []action{fail},
+		then:    all(sendSuccessors, (*cell).retry, sendToBothAccounts, seeOutputKeys),
+		want: inOrder(outcome{
+			runs:    "a a b c d e",
+			effects: "a b c d e",
+			states:  "a processed, b processed, c processed, d processed, e processed",
+			seen:    "published: [0 0 0 0 1]; returned: [2 2 2 2 3]",
+		}),
+	},
+	{
+		name: "C7 output with Ordered off",
+		given: all(ordered, func(c *cell) {
+			c.subscriber.Ordered = router.Off
+			c.mode.config.Ordered = router.Off // for the throttled handler
+		}),
+		then: seeOutputKeys,
+		want: once(outcome{runs: "a", seen: "published: []; returned: []"}),
+	},
+}
+
+// sendToBothAccounts sends "d" with the ordering key of "a", and then "e" with another.
+func sendToBothAccounts(c *cell) {
+	c.send(c.payment("d"), withMetadata(c.payment("e"), "account", otherAccount))
+}
+
+// seeOutputKeys observes the ordering keys of the story's events. It numbers the keys in the order of their first use.
+func seeOutputKeys(c *cell) {
+	var known []string
+	for _, topic := range []string{published, returned} {
+		keyed := " FROM outbox_messages WHERE ordering_key IS NOT NULL AND topic = '" + topic + "' ORDER BY seq"
+		ids := c.query("SELECT payload" + keyed)
+
+		var numbers []int
+		for i, key := range c.query("SELECT ordering_key" + keyed) {
+			if slices.Contains(c.extras, ids[i]) {
+				continue
+			}
+
+			if !slices.Contains(known, key) {
+				known = append(known, key)
+			}
+			numbers = append(numbers, slices.Index(known, key))
+		}
+
+		c.see("%s: %v", topic, numbers)
+	}
 }
 
 // sendSuccessors sends two messages with the ordering key of "a": "b" through the broker, and then "c" through Accept.

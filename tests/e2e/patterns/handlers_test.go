@@ -150,7 +150,13 @@ var handlerPatterns = []pattern{
 			})
 		},
 	},
-	{name: "order of returned messages", plain: "out:a out:b out:c", verdict: reported, event: "info:output_unordered", ours: "out:a out:b out:c", program: func(a *app) { a.transform(echo) }},
+	{name: "order of returned messages", plain: "out:a out:b out:c", ordered: true, program: func(a *app) {
+		subscriber := a.subscriber("handler")
+		if a.Ours {
+			subscriber = router.Configure(subscriber, router.SubscriberConfig{Ordered: router.On})
+		}
+		a.AddHandler("handler", "in", subscriber, "out", a.broker, echo)
+	}},
 	{name: "order with an ordering key", plain: "out:a out:b out:c", ordered: true, guide: "SetOrderingKey", program: func(a *app) {
 		a.transform(func(msg *message.Message) ([]*message.Message, error) {
 			out := message.NewMessage(watermill.NewUUID(), msg.Payload)
