@@ -43,8 +43,8 @@ func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.Chan
 }
 
 // Reschedule sets the due time of a pending or scheduled message. A time in the past means now. The
-// message keeps its position in its ordering key. If it was delayed with Watermill's delay package,
-// that metadata is updated too.
+// message keeps its position in its ordering key, but a postponed message loses a derived key. If it
+// was delayed with Watermill's delay package, that metadata is updated too.
 //
 // Reschedule is in time under the same conditions as [Store.Cancel], except for a canceled message.
 // It uses the transaction of ctx in the same way. The due time must not be zero, and must be in the
@@ -91,6 +91,15 @@ func (a amendment) validate() error {
 	}
 
 	return errors.Join(errs...)
+}
+
+// keyToRemove returns key if a rescheduled row must lose that ordering key, and otherwise "". With a derived key, the
+// row would block all later output of its handler until it is due.
+func (a amendment) keyToRemove(key string) string {
+	if isDerivedOrderingKey(key) && a.due.After(time.Now()) {
+		return key
+	}
+	return ""
 }
 
 // inTimeResult returns the result of a successful amendment.
@@ -213,7 +222,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, a amendment) (inbox.ChangeRe
 			return result, nil
 		}
 
-		changed, err := o.updateIfUntried(ctx, a, seq, emptyIfNil(metadata))
+		changed, err := o.updateIfUntried(ctx, a, seq, emptyIfNil(key), emptyIfNil(metadata))
 		if err != nil {
 			return inbox.ChangeResult{}, err
 		}
@@ -226,14 +235,14 @@ func (o *sqlOperator) tryAmend(ctx context.Context, a amendment) (inbox.ChangeRe
 }
 
 // updateIfUntried cancels or reschedules row seq, unless a forwarder has claimed it since it was read. The statement
-// "cancel" finishes the row, and "reschedule" sets its due time and metadata. metadata is the row's stored metadata if
-// that may contain a delay, and otherwise "".
-func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int64, metadata string) (changed bool, err error) {
+// "cancel" finishes the row, and "reschedule" sets its due time and metadata. key is the row's ordering key. metadata is
+// its stored metadata if that may contain a delay, and otherwise "".
+func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int64, key, metadata string) (changed bool, err error) {
 	args := []any{formatLockTimeout(o.table.limits.lockWait), seq}
 	if !a.cancel {
 		// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
 		newMetadata := nilIfEmpty(rescheduleEncodedMetadata(metadata, a.due)) // NULL keeps the old metadata
-		args = append(args, timeutil.DueMicros(a.due), newMetadata)
+		args = append(args, timeutil.DueMicros(a.due), newMetadata, a.keyToRemove(key))
 	}
 
 	// If the statement changes nothing, it returns NULL or no row. Its second column has no meaning here: PostgreSQL
@@ -250,16 +259,17 @@ func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int6
 // announceAmendment wakes this store's forwarders after the commit, if the change can make a row claimable. key is the
 // ordering key of the changed row, or nil.
 func (o *sqlOperator) announceAmendment(ctx context.Context, a amendment, key *string) error {
-	if !a.cancel {
+	if key == nil && a.cancel {
+		return nil
+	}
+
+	leavesKey := a.cancel || a.keyToRemove(emptyIfNil(key)) != ""
+	if !leavesKey {
 		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}
 		return announceRowsAfterCommit(ctx, o.queue, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 
-	if key == nil {
-		return nil
-	}
-
-	// The canceled row no longer blocks its ordering key. EnqueueKeys makes the next claim with a topic filter look up
-	// that key directly, because such a claim is slow to find it by searching.
+	// The row no longer blocks its ordering key. EnqueueKeys makes the next claim with a topic filter look up that
+	// key directly, because such a claim is slow to find it by searching.
 	return o.queue.RewindAndWakeAfterCommit(ctx, func() { o.queue.Cursors().EnqueueKeys([]string{*key}) })
 }

@@ -40,11 +40,13 @@ WHERE {changeable};
 
 -- Like cancel, but sets the row's due time.
 --
--- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it.
+-- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it,
+-- $5 an ordering key that the row loses, or ''.
 -- name: reschedule
 SELECT o.seq, '' FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE {changeable} FOR UPDATE;
 UPDATE outbox_messages AS o FORCE INDEX (PRIMARY)
-SET o.due_at = GREATEST(CAST($3 AS SIGNED), {now}), o.metadata = COALESCE($4, o.metadata)
+SET o.due_at = GREATEST(CAST($3 AS SIGNED), {now}), o.metadata = COALESCE($4, o.metadata),
+    o.ordering_key = NULLIF(o.ordering_key, $5), o.lane = NULLIF(o.lane, $5)
 WHERE {changeable};
 
 -- Locks and returns those of the given rows that are published and not erased. The original of an

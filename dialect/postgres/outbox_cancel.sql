@@ -40,11 +40,13 @@ SELECT (SELECT seq FROM changed), set_config('lock_timeout', before, true) FROM 
 
 -- Like cancel, but sets the row's due time.
 --
--- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it.
+-- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it,
+-- $5 an ordering key that the row loses, or ''.
 -- name: reschedule
 WITH {bound}, changed AS (
     UPDATE outbox_messages AS o
-    SET due_at = greatest('epoch'::timestamptz + $3::bigint * interval '1 microsecond', now()), metadata = coalesce($4::text, o.metadata)
+    SET due_at = greatest('epoch'::timestamptz + $3::bigint * interval '1 microsecond', now()), metadata = coalesce($4::text, o.metadata),
+        ordering_key = nullif(o.ordering_key, $5::text)
     FROM bound WHERE {changeable}
     RETURNING o.seq
 )

@@ -33,10 +33,11 @@ RETURNING seq, '';
 
 -- Like cancel, but sets the row's due time.
 --
--- Further arguments: ?3 due time, of which a past time means now, ?4 metadata, or NULL to keep it.
+-- Further arguments: ?3 due time, of which a past time means now, ?4 metadata, or NULL to keep it,
+-- ?5 an ordering key that the row loses, or ''.
 -- name: reschedule
 UPDATE outbox_messages AS o
-SET due_at = max(?3, {now}), metadata = coalesce(?4, metadata)
+SET due_at = max(?3, {now}), metadata = coalesce(?4, metadata), ordering_key = nullif(ordering_key, ?5)
 WHERE {changeable} AND ?1 IS NOT NULL
 RETURNING seq, '';
 
