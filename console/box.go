@@ -86,19 +86,19 @@ func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (message
 		return d, err
 	}
 
-	err = b.markDisplaced(ctx, &d)
+	err = d.mark(ctx, b.MarkRisks)
 	return d, err
 }
 
-// markDisplaced finds out whether a different message has taken the ID of d.
-func (b *box) markDisplaced(ctx context.Context, d *messageDetail) error {
+// mark is like markRows, for the message d.
+func (d *messageDetail) mark(ctx context.Context, mark func(context.Context, []operator.Row) error) error {
 	rows := []operator.Row{d.Row}
-	err := b.MarkDisplaced(ctx, rows)
+	err := mark(ctx, rows)
 	d.Row = rows[0]
 	return err
 }
 
-// readDetail is like readMessage, but does not find out whether the message is displaced.
+// readDetail is like readMessage, but omits the marks of [operator.Box.MarkRisks].
 func (b *box) readDetail(ctx context.Context, seq int64, payload bool) (messageDetail, error) {
 	m, err := b.Read(ctx, seq, payload)
 	if err != nil {

@@ -77,7 +77,7 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	// The Continue button submits the work order again, so the work order carries the totals and the position.
 	o.Asked += result.Asked
 	o.Changed += result.Changed
-	o.Skipped += result.SkippedReused
+	o.skipped.Add(result.Skipped)
 	more := !result.ContinueAfter.IsZero()
 	if more {
 		o.filter.After = result.ContinueAfter
@@ -103,6 +103,8 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		"Reached":   result.ContinueAfter.Seq,
 		"Unchanged": o.explainUnchanged(result.Unchanged),
 		"Others":    result.Asked - result.Changed - len(result.Unchanged),
+		"Skips":     "skipped",
+		"Skipped":   listRiskCounts(o.skipped),
 		"Reload":    reload,
 	})
 }
@@ -116,6 +118,9 @@ func auditFields(o workOrder, result operator.Result, messageIDs []string) water
 		fields["filter"] = string(o.filter.forAuditLog().Query())
 	}
 
+	if len(o.included) > 0 {
+		fields["included"] = fmt.Sprint(o.included)
+	}
 	if len(messageIDs) > 0 {
 		fields["message_uuids"] = strings.Join(messageIDs, " ")
 	}

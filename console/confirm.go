@@ -56,7 +56,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		return
 	}
 
-	count.Reused += o.reusedBeforeCountFrom
+	count.Skipped.Add(o.skippedBeforeCountFrom)
 	sample := s.withExcerpts(count.Sample)
 
 	ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout) // counting may have used the whole timeout
@@ -88,6 +88,11 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	showsEveryMatch := !moreMayMatch && count.Total == len(sample)
 	byNumber := s != nil && len(o.Seqs) == 0 && showsEveryMatch
 
+	skips := "skips"
+	if moreMayMatch {
+		skips = "skips at least"
+	}
+
 	c.render(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"Count":     count.Total,
@@ -99,7 +104,9 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		"Listed":    len(o.confirmed.Listed),
 		"Unchanged": unchanged,
 		"LeftOut":   len(count.Ineligible),
-		"Reused":    count.Reused,
+		"Risky":     listRiskCounts(count.Risky),
+		"Skips":     skips,
+		"Skipped":   listRiskCounts(count.Skipped),
 		"Previews":  previews,
 		"Search":    s,
 		"Reached":   t.describePosition(count.UncountedAfter),
@@ -118,7 +125,7 @@ func (o workOrder) withCount(count operator.Count) workOrder {
 	case count.Total == 0 && !count.UncountedAfter.IsZero():
 		// The page offers to continue searching.
 		o.countFrom = count.UncountedAfter
-		o.reusedBeforeCountFrom = count.Reused
+		o.skippedBeforeCountFrom = count.Skipped
 
 	case count.Total == 0:
 		// There is nothing to confirm.

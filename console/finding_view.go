@@ -119,6 +119,13 @@ func remarksOn(f inbox.Finding) (remarks []string) {
 		remarks = append(remarks, "its data was erased")
 	}
 
+	if f.Compensated {
+		remarks = append(remarks, "it was compensated")
+	}
+	if f.Succeeded {
+		remarks = append(remarks, "its handler has succeeded")
+	}
+
 	if f.Consumer != "" && rowformat.IsReused(f.MessageID) {
 		remark := "this is " + f.MessageID + ", a separate payload that arrived with the ID of another message"
 		if f.State == inbox.StateDead {

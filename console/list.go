@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 )
 
 // This file serves a list of messages. The page needs its rows, and adds payload previews, counts for the tabs,
@@ -69,9 +71,9 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 				}
 			}
 
-			// Replay warns of displaced messages.
-			if t.State == "dead" {
-				if err := markRows(ctx, p.Rows, b.MarkDisplaced); err != nil {
+			// Only these lists have dead messages.
+			if t.State == "dead" || t.State == operator.AnyState {
+				if err := markRows(ctx, p.Rows, b.MarkRisks); err != nil {
 					return err
 				}
 			}
@@ -109,6 +111,12 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
+		// After a timeout, the rows may lack their risks. The confirmation page reads them again.
+		actions := listActions(b, t, a)
+		if hasTimedOut || slices.ContainsFunc(p.Rows, row.hasRisks) {
+			actions = withReplayConfirmed(actions)
+		}
+
 		title := strings.ToUpper(b.name[:1]) + b.name[1:]
 		c.writePage(w, r, a, "list", title, map[string]any{
 			"Box":      b.name,
@@ -117,7 +125,7 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			"Filter":   f,
 			"Page":     p,
 			"Late":     hasTimedOut,
-			"Actions":  withReusedWarning(listActions(b, t, a), p.Rows...),
+			"Actions":  actions,
 			"Links":    pageLinksOf(f, r.URL.Query()[earlierPagesParam], p),
 			"Counts":   counts,
 			"Search":   search,

@@ -56,10 +56,18 @@ func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access
 			return err
 		}
 
-		// An open page is refreshed, so it saves this query unless another message has the ID.
+		// An open page is refreshed, so it takes the outcome from the findings instead of another query.
+		for _, f := range p.findings {
+			if f.Seq == seq && f.Consumer == p.message.Consumer() {
+				p.message.Compensated = f.Compensated
+				p.message.Succeeded = f.Succeeded
+			}
+		}
+
+		// It also saves this query, unless another message has the ID.
 		sharesID := func(f inbox.Finding) bool { return f.Consumer == p.message.Consumer() && f.Seq != seq }
 		if slices.ContainsFunc(p.findings, sharesID) {
-			if err := b.markDisplaced(ctx, &p.message); err != nil {
+			if err := p.message.mark(ctx, b.MarkDisplaced); err != nil {
 				return err
 			}
 		}
@@ -154,7 +162,10 @@ func messageActions(b *box, d messageDetail, access Access) []action {
 	}
 
 	actions := slices.DeleteFunc(offeredActions(b, state, access), doesNotApply)
-	return withReusedWarning(actions, d.row)
+	if d.hasRisks() {
+		return withReplayConfirmed(actions)
+	}
+	return actions
 }
 
 // readMessageInPath returns the message whose number is in the path of r, with its payload. It checks no permission.

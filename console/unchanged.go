@@ -72,6 +72,8 @@ func tooLateSentence(b *box, r operator.Row, participle string) string {
 		why = "it is the original of an edited message"
 	case r.Displaced && r.Cancelable():
 		why = msgstate.DisplacedRetry
+	case isWaiting && r.Succeeded:
+		why = msgstate.TooLateAfterSuccess
 	case isWaiting && b.name == "inbox":
 		why = "its broker or another message with the same idempotency key will deliver it"
 	case isWaiting:

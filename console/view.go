@@ -39,17 +39,16 @@ func parseTemplates() map[string]*template.Template {
 
 // templateFuncs holds the functions that the templates can call, by their names in the templates.
 var templateFuncs = template.FuncMap{
-	"text":       displayText,
-	"sanitize":   sanitize,
-	"ago":        formatRelativeTime,
-	"utc":        formatUTC,
-	"short":      formatDuration,
-	"count":      formatCount,
-	"query":      queryString,
-	"bytes":      formatSize,
-	"moment":     newMoment,
-	"failure":    msgstate.DisplayError,
-	"reusedRisk": func() string { return msgstate.ReusedRisk },
+	"text":     displayText,
+	"sanitize": sanitize,
+	"ago":      formatRelativeTime,
+	"utc":      formatUTC,
+	"short":    formatDuration,
+	"count":    formatCount,
+	"query":    queryString,
+	"bytes":    formatSize,
+	"moment":   newMoment,
+	"failure":  msgstate.DisplayError,
 }
 
 // displayText truncates and sanitizes a stored field for display.

@@ -127,6 +127,10 @@ type Finding struct {
 	// message that is due and has no failed attempts. The generated key of a paused backlog does not
 	// set Blocked.
 	Paused, Blocked bool
+	// Compensated reports whether the message's dead hook has committed. Succeeded reports whether
+	// its leased handler has returned nil, although the result was not committed. Both are set only
+	// for a dead inbox message, whose replay may then repeat an effect.
+	Compensated, Succeeded bool `json:",omitempty"`
 }
 
 // StateName returns the name that the CLI and the console show for the message's state: pending,

@@ -14,6 +14,13 @@ func (f Finding) String() string {
 		text += "; its data was erased"
 	}
 
+	if f.Compensated {
+		text += "; it was compensated, so a replay may repeat what its dead hook has undone"
+	}
+	if f.Succeeded {
+		text += "; its handler has succeeded, so a replay repeats its remote calls"
+	}
+
 	if f.Consumer != "" && reusedIDPattern.MatchString(f.MessageID) {
 		text += "; this is " + f.MessageID + ", a separate payload that arrived with the ID of another message"
 		if f.State == StateDead {

@@ -20,3 +20,18 @@ func TestFindingSaysWhetherARedeliveryIsSkipped(t *testing.T) {
 		})
 	}
 }
+
+func TestFindingSaysWhatAReplayWouldRepeat(t *testing.T) {
+	const compensated, succeeded = "it was compensated", "its handler has succeeded"
+
+	f := inbox.Finding{State: inbox.StateDead, Consumer: "billing", Seq: 17}
+	assert.NotContains(t, f.String(), "replay")
+
+	f.Compensated = true
+	assert.Contains(t, f.String(), compensated)
+	assert.NotContains(t, f.String(), succeeded)
+
+	f.Succeeded = true
+	assert.Contains(t, f.String(), compensated)
+	assert.Contains(t, f.String(), succeeded)
+}

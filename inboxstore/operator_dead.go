@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -30,6 +31,10 @@ type DeadRow struct {
 	// database's clock.
 	LastError string
 	DiedAt    time.Time
+	// Compensated reports whether the message's dead hook has committed. Succeeded reports whether
+	// its leased handler has returned nil, although the result was not committed. In either case a
+	// replay may repeat an effect, so [Store.ReplayAllDead] skips the message by default.
+	Compensated, Succeeded bool `json:",omitempty"`
 }
 
 // DeadFilter selects dead or retrying messages. A message must match every field that is set. The
@@ -53,6 +58,14 @@ type DeadFilter struct {
 	After int64
 	// Limit is the page size, at most [MaxPage]. Defaults to 100.
 	Limit int
+	// IncludeCompensated makes [Store.ReplayAllDead] also replay the messages whose dead hook has
+	// committed. Their replay may repeat what the hook has undone, such as a refunded payment.
+	// Other methods ignore this field.
+	IncludeCompensated bool
+	// IncludeSucceeded makes [Store.ReplayAllDead] also replay the messages whose leased handler
+	// has already returned nil. Their replay repeats the handler's remote calls, such as a charge.
+	// Other methods ignore this field.
+	IncludeSucceeded bool
 }
 
 // MaxPage is the maximum number of rows that are listed in one call, or changed in one
@@ -91,6 +104,17 @@ func (f *DeadFilter) setDefaultsAndValidate() error {
 	}
 
 	return errors.Join(errs...)
+}
+
+// includedRisks returns the risks for which ReplayAllDead does not skip a message.
+func (f *DeadFilter) includedRisks() (included []msgstate.Risk) {
+	if f.IncludeCompensated {
+		included = append(included, msgstate.Compensated)
+	}
+	if f.IncludeSucceeded {
+		included = append(included, msgstate.Succeeded)
+	}
+	return included
 }
 
 // rejectTenant returns an error if the filter has a tenant, for the methods that read failure counts.
@@ -168,11 +192,34 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 // filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant}
-	return sqlrun.AllInNewTx(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
+	err = s.db.InReadTx(ctx, func(ctx context.Context) (err error) {
+		var letters []storeapi.DeadLetter
+		found, err = sqlrun.All(ctx, s.db, "list_dead", args, func(scan sqlrun.Scan) (DeadRow, error) {
+			row, letter, err := scanDeadLetter(scan)
+			letters = append(letters, letter)
+			return row, err
+		})
+		if err != nil {
+			return err
+		}
+
+		return s.setOutcomesOfRows(ctx, found, letters)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return found, nil
 }
 
-// scanDead reads a row of the statement list_dead.
-func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
+// scanDead reads a row with the columns of the statement list_dead.
+func scanDead(scan sqlrun.Scan) (DeadRow, error) {
+	row, _, err := scanDeadLetter(scan)
+	return row, err
+}
+
+// scanDeadLetter is like scanDead, but also returns what the lookup of the row's outcome needs.
+func scanDeadLetter(scan sqlrun.Scan) (row DeadRow, letter storeapi.DeadLetter, err error) {
 	var (
 		id, metadata                 string
 		key, ordering, ctype, source *string
@@ -184,7 +231,7 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 	err = scan(&row.Seq, &row.Consumer, &e.Topic, &id, &e.Tenant, &key, &ordering, &payload, &metadata, &ctype, &source,
 		&occurred, &row.Attempts, &row.LastError, &died)
 	if err != nil {
-		return row, err
+		return row, letter, err
 	}
 
 	e.IdempotencyKey = deref(key)
@@ -199,7 +246,7 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
 	e.Message = displayedMessage(consumer, id, payload, metadata)
 
-	return row, nil
+	return row, storeapi.DeadLetter{Consumer: consumer, RowID: id, Metadata: metadata}, nil
 }
 
 // ReplayDead makes dead messages pending again, in order of row number, and the inbox then delivers
@@ -228,11 +275,15 @@ func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, e
 // messages on the page, is less than [DeadFilter.Limit]. If replayed messages may fail again
 // meanwhile, set [DeadFilter.Age] so that they are not selected again.
 //
-// ReplayAllDead skips rows with a "reused-" ID, and rows whose ID a different message has taken. Such
-// a message shares its ID with another, so its replay may repeat that message's effect. Use
-// [Store.ReplayDead] to replay it. Skipped rows are not part of a page, and do not count in Asked
-// or Changed. The last call of a loop reports their total in Skipped. A call that returns a full
-// page reports 0.
+// ReplayAllDead skips the messages whose replay may repeat an effect:
+//   - a compensated message, unless [DeadFilter.IncludeCompensated] is set
+//   - a message whose handler has succeeded, unless [DeadFilter.IncludeSucceeded] is set
+//   - a row with a "reused-" ID, or whose ID a different message has taken, because it may
+//     duplicate the other message
+//
+// [Store.ReplayDead] replays any of them. Skipped rows are not part of a page, and do not count in
+// Asked or Changed. The last call of a loop reports their total in Skipped. A call that returns a
+// full page reports 0.
 func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return replayPage(ctx, filter, s.ListDead, s.displacedAmong, s.ReplayDead)
 }
@@ -243,9 +294,9 @@ func (s *Store) displacedAmong(ctx context.Context, seqs []int64) (map[int64]boo
 	return displaced, wrap("list dead messages", err)
 }
 
-// replayPage implements ReplayAllDead for both stores. It replays one page of the listed messages, without the
-// "reused-" and displaced rows. Those rows stay dead, so each call of a caller's loop skips the same ones again. Only
-// the call that reaches the end of the list sets Skipped, so that the caller does not count them twice.
+// replayPage implements ReplayAllDead for both stores. It replays one page of the listed messages, without those that
+// may repeat an effect. Those rows stay dead, so each call of a caller's loop skips the same ones again. Only the call
+// that reaches the end of the list sets Skipped, so that the caller does not count them twice.
 func replayPage(
 	ctx context.Context,
 	filter DeadFilter,
@@ -253,11 +304,12 @@ func replayPage(
 	displacedAmong func(context.Context, []int64) (map[int64]bool, error),
 	replay func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
+	included := filter.includedRisks()
 	skipped := 0
 	atEnd := false
 
-	// withoutReused fills one page, and reads further pages of the list to make up for the skipped rows.
-	withoutReused := func(ctx context.Context, f DeadFilter) (page []DeadRow, _ error) {
+	// withoutSkipped fills one page, and reads further pages of the list to make up for the skipped rows.
+	withoutSkipped := func(ctx context.Context, f DeadFilter) (page []DeadRow, _ error) {
 		size := f.Limit
 		for {
 			rows, err := list(ctx, f)
@@ -272,7 +324,13 @@ func replayPage(
 
 			for _, row := range rows {
 				f.After = row.Seq
-				if msgstate.ReplayMayRepeatEffect(row.Envelope.Message.UUID, displaced[row.Seq]) {
+				letter := msgstate.DeadLetter{
+					MessageID:   row.Envelope.Message.UUID,
+					Displaced:   displaced[row.Seq],
+					Compensated: row.Compensated,
+					Succeeded:   row.Succeeded,
+				}
+				if len(msgstate.ReasonsToSkip(letter.Risks(), included)) > 0 {
 					skipped++
 					continue
 				}
@@ -293,7 +351,7 @@ func replayPage(
 		}
 	}
 
-	changed, err := changeMatchingPage(ctx, filter, withoutReused, deadSeq, replay)
+	changed, err := changeMatchingPage(ctx, filter, withoutSkipped, deadSeq, replay)
 	if atEnd {
 		changed.Skipped = skipped
 	}
@@ -317,8 +375,8 @@ func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, 
 	return changed, err
 }
 
-// DiscardAllDead deletes one page of the dead messages that match filter, including rows with a
-// "reused-" ID. See [Store.ReplayAllDead] for paging.
+// DiscardAllDead deletes one page of the dead messages that match filter, including those that a
+// bulk replay skips. See [Store.ReplayAllDead] for paging.
 func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return changeMatchingPage(ctx, filter, s.ListDead, deadSeq, s.DiscardDead)
 }

@@ -64,7 +64,11 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 				return err
 			}
 
-			found = append(found, rows.findings(message.consumer)...)
+			findings := rows.findings(message.consumer)
+			if err := s.setOutcomesOfFindings(ctx, findings, rows); err != nil {
+				return err
+			}
+			found = append(found, findings...)
 		}
 
 		return s.states.SetPausedAndBlocked(ctx, found)

@@ -156,7 +156,7 @@ func TestOtherFlagsCanBeRepeated(t *testing.T) {
 
 // A new filter flag fails this test until it is marked with cli.MarkFilters.
 func TestEveryFilterDetectsARepetition(t *testing.T) {
-	others := strings.Fields("after all at by dry-run finished-only for force ignore-case in limit output payload raw reason yes")
+	others := strings.Fields("after all at by dry-run finished-only for force ignore-case in include-compensated include-succeeded limit output payload raw reason yes")
 	for _, cmd := range descendants(newRootCommand(&cli.App{}, new(bool))) {
 		if (cmd.GroupID != groupMessages && (!cmd.HasParent() || cmd.Parent().GroupID != groupMessages)) || cmd.Name() == "console" {
 			continue

@@ -35,7 +35,7 @@ func TestB7_ReplayByFilterSkipsReusedRows(t *testing.T) {
 	e.deadInbox(t, "billing", 2)
 
 	e.expect(t, "inbox replay --consumer billing", exitUsage, "Skipping 3 dead messages (numbers 1, 2, 3)", "replay 2 dead messages (numbers 4, 5)")
-	r := e.expect(t, "inbox replay --consumer billing -y", exitOK, "2 of 2 messages replayed, and 3 reused- rows skipped", "may repeat")
+	r := e.expect(t, "inbox replay --consumer billing -y", exitOK, "2 of 2 messages replayed, and 3 messages skipped", "may repeat")
 	require.NotContains(t, r.stderr, "not replayed")
 	for _, selection := range [][]string{{"--all"}, {"--group", "failed in billing"}} {
 		require.Equal(t, map[string]any{"asked": 0.0, "changed": 0.0, "skipped": 3.0}, e.json(t, append([]string{"inbox", "replay", "-y"}, selection...)...))

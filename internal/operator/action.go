@@ -64,7 +64,3 @@ func (a Action) appliesTo(r Row) bool {
 
 // removesNumber reports whether the action deletes a row, or moves it to a new number.
 func (a Action) removesNumber() bool { return a == Replay || a == Discard }
-
-// MayRepeatEffect reports whether the action on r may repeat the effect of another message; see [Row.Reused]. A
-// selection by filter skips such a row. The user must choose it by number, and be warned.
-func (a Action) MayRepeatEffect(r Row) bool { return a == Replay && r.Reused() }

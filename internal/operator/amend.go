@@ -28,19 +28,20 @@ func (b *Box) Reschedule(ctx context.Context, seq int64, due time.Time) (r Row, 
 	return r, false, err
 }
 
-// cancel cancels message seq, if that is in time.
-func (b *Box) cancel(ctx context.Context, seq int64) (outboxstore.Changed, error) {
-	counts := outboxstore.Changed{Asked: 1}
+// cancel cancels message seq, if that is in time. succeeded reports that it is too late because the message's handler
+// has succeeded.
+func (b *Box) cancel(ctx context.Context, seq int64) (counts outboxstore.Changed, succeeded bool, err error) {
+	counts.Asked = 1
 
-	_, changed, err := b.changeByID(ctx, seq, b.store.Cancel)
+	r, changed, err := b.changeByID(ctx, seq, b.store.Cancel)
 	if changed {
 		counts.Changed = 1
 	}
-	return counts, err
+	return counts, r.Succeeded, err
 }
 
 // changeByID reads message seq, and calls change with its consumer or topic and its ID. It returns the row from before
-// the change.
+// the change, with Succeeded from the change's result.
 func (b *Box) changeByID(
 	ctx context.Context, seq int64, change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
 ) (r Row, changed bool, err error) {
@@ -60,5 +61,6 @@ func (b *Box) changeByID(
 		return r, false, err
 	}
 
+	r.Succeeded = result.Succeeded
 	return r, result.InTime, nil
 }

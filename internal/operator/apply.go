@@ -18,6 +18,7 @@ type ApplyOptions struct {
 	MaxUnchanged int               // the most rows in [Result.Unchanged]
 	Progress     func(changed int) // if set, called after each page with the total so far
 	OnEligible   func(Row)         // if set, [Order.ApplyConfirmed] calls it for each row before it passes it to the store
+	OnSkipped    func(Row)         // if set, [Order.Apply] calls it for each row that has gained a risk since it was selected
 }
 
 // A Result says what an action has done. It also counts the changes that were committed before an error.
@@ -30,7 +31,7 @@ type Result struct {
 
 	// The other fields are set only by [Order.ApplyConfirmed].
 
-	SkippedReused int // see [SkippedReused]; not part of Asked
+	Skipped RiskCounts // see [SkippedRisk]; not part of Asked
 	// ContinueAfter is not zero if the action has stopped at a limit. To continue, use it as the cursor of the filter,
 	// and Remaining as the order's Confirmed.
 	ContinueAfter Cursor
@@ -41,8 +42,25 @@ type Result struct {
 // [outboxstore.MaxPage]. If ctx is canceled, it stops before the next page.
 func (o Order) Apply(ctx context.Context, seqs []int64, opts ApplyOptions) (Result, error) {
 	var result Result
-	err := o.applyPages(ctx, seqs, opts, &result)
-	return result, err
+	if !o.skipsRisks() {
+		err := o.applyPages(ctx, seqs, opts, &result)
+		return result, err
+	}
+
+	// A dead message keeps its number if a duplicate of it runs and dies too. That run may have succeeded, or committed
+	// the dead hook, while the user was deciding. Each page is therefore judged again.
+	for page := range slices.Chunk(seqs, o.pageSize()) {
+		page, err := o.withoutRisks(ctx, page, opts.OnSkipped)
+		if err != nil {
+			return result, err
+		}
+
+		if err := o.applyPages(ctx, page, opts, &result); err != nil {
+			return result, err
+		}
+	}
+
+	return result, nil
 }
 
 // applyPages applies the action to the messages seqs, which are in ascending order, and adds the outcome to result.
@@ -65,7 +83,7 @@ func (o Order) applyPages(ctx context.Context, seqs []int64, opts ApplyOptions, 
 			return err
 		}
 
-		changed, err := o.changePage(pageCtx, page)
+		changed, succeeded, err := o.cancelOrChangePage(pageCtx, page)
 		result.Asked += changed.Asked
 		result.Changed += changed.Changed
 		if err != nil {
@@ -75,6 +93,9 @@ func (o Order) applyPages(ctx context.Context, seqs []int64, opts ApplyOptions, 
 		unchanged, err := o.findUnchanged(ctx, page, changed.Changed, opts.MaxUnchanged-len(result.Unchanged))
 		if err != nil {
 			return err
+		}
+		if succeeded && len(unchanged) > 0 {
+			unchanged[0].Succeeded = true
 		}
 		result.Unchanged = append(result.Unchanged, unchanged...)
 
@@ -94,7 +115,18 @@ func (o Order) pageSize() int {
 	return outboxstore.MaxPage
 }
 
-// changePage passes one page to the store.
+// cancelOrChangePage passes one page to the store. The page of a cancellation has one message, and succeeded reports that
+// its handler's success has prevented the cancellation. The message's state does not show that.
+func (o Order) cancelOrChangePage(ctx context.Context, page []int64) (changed outboxstore.Changed, succeeded bool, err error) {
+	if o.Action == Cancel {
+		return o.Box.cancel(ctx, page[0])
+	}
+
+	changed, err = o.changePage(ctx, page)
+	return changed, false, err
+}
+
+// changePage passes one page of any other action than Cancel to the store.
 func (o Order) changePage(ctx context.Context, page []int64) (outboxstore.Changed, error) {
 	b := o.Box
 	inInbox := b.inbox != nil
@@ -114,8 +146,6 @@ func (o Order) changePage(ctx context.Context, page []int64) (outboxstore.Change
 		return b.inbox.GiveUp(ctx, page...)
 	case o.Action == Republish && !inInbox:
 		return b.outbox.Republish(ctx, page...)
-	case o.Action == Cancel:
-		return b.cancel(ctx, page[0])
 	}
 
 	return outboxstore.Changed{}, fmt.Errorf("the %s has no action %q", b.name, o.Action)

@@ -100,8 +100,8 @@ func (o Order) applyToMatching(ctx context.Context, deadline time.Time, opts App
 func (o Order) applyToRows(ctx context.Context, page []Row, opts ApplyOptions, result *Result) error {
 	var seqs []int64
 	for _, r := range page {
-		if o.judge(r) == SkippedReused {
-			result.SkippedReused++
+		if o.judge(r) == SkippedRisk {
+			result.Skipped.count(o.ReasonsToSkip(r))
 			continue
 		}
 

@@ -38,9 +38,9 @@ type Count struct {
 	Sample         []Row  // the first messages
 	UncountedAfter Cursor // where counting stopped, if more messages may match
 
-	// Reused is the number of rows for which [Action.MayRepeatEffect] is true. Total includes them only in a selection
-	// by number.
-	Reused int
+	// Risky counts the messages of Total whose replay may repeat an effect. Skipped counts those that a selection by
+	// filter leaves out for that reason.
+	Risky, Skipped RiskCounts
 
 	// In a selection by number, Seqs holds the eligible numbers, which must replace those of the order. Ineligible holds
 	// the other rows.
@@ -55,9 +55,10 @@ type Count struct {
 func (count *Count) add(o Order, found []Row) (seqs []int64) {
 	for _, r := range found {
 		switch o.judge(r) {
-		case SkippedReused:
-			count.Reused++
+		case SkippedRisk:
+			count.Skipped.count(o.ReasonsToSkip(r))
 		case Eligible:
+			count.Risky.count(o.Risks(r))
 			count.addEligible(r)
 			seqs = append(seqs, r.Seq)
 		}
@@ -106,9 +107,7 @@ func (o Order) countSelected(ctx context.Context, opts CountOptions) (count Coun
 		}
 
 		count.addEligible(r)
-		if o.MayRepeatEffect(r) {
-			count.Reused++
-		}
+		count.Risky.count(o.Risks(r))
 	})
 	return count, err
 }

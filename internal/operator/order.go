@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // An Order is a user's instruction to apply an action to a set of messages.
@@ -17,6 +19,9 @@ type Order struct {
 	Seqs   []int64
 	Filter Filter
 	Search *Search // nil without a search
+
+	// Included holds the risks for which a replay of all matching messages does not skip a message.
+	Included []msgstate.Risk
 
 	// Confirmed restricts an order for all matching messages to those that the user has seen. [Order.Select] needs none.
 	Confirmed Confirmed
@@ -57,9 +62,6 @@ func (o Order) AppliesTo(r Row) bool {
 	return true
 }
 
-// MayRepeatEffect is [Action.MayRepeatEffect] for the order's action.
-func (o Order) MayRepeatEffect(r Row) bool { return o.Action.MayRepeatEffect(r) }
-
 // isForDead reports whether the order applies to dead messages.
 func (o Order) isForDead() bool { return o.Action == Replay || o.Action == Discard }
 
@@ -75,18 +77,18 @@ func (o Order) scan(ctx context.Context, l List, after Cursor, each func([]Row, 
 
 	return o.Box.Scan(ctx, l, f, o.Search, func(found []Row, end Cursor) (bool, error) {
 		found = slices.DeleteFunc(found, func(r Row) bool { return !o.wasConfirmed(r) })
-		if err := o.markDisplaced(ctx, found); err != nil {
+		if err := o.mark(ctx, found); err != nil {
 			return false, err
 		}
 		return each(found, end)
 	})
 }
 
-// markMatchesTimeout limits the query that marks the displaced rows among the matches of a search.
+// markMatchesTimeout limits the queries that mark the matches of a search.
 const markMatchesTimeout = 2 * time.Second
 
-// markDisplaced marks the displaced rows, if the action's rules depend on that.
-func (o Order) markDisplaced(ctx context.Context, rows []Row) error {
+// mark adds the facts to rows that the action's rules depend on, and that the lists omit.
+func (o Order) mark(ctx context.Context, rows []Row) error {
 	if o.Action != Replay && o.Action != Cancel {
 		return nil
 	}
@@ -98,7 +100,7 @@ func (o Order) markDisplaced(ctx context.Context, rows []Row) error {
 		defer cancel()
 	}
 
-	return o.Box.MarkDisplaced(ctx, rows)
+	return o.Box.MarkRisks(ctx, rows)
 }
 
 // wasConfirmed reports whether r was in the list when the user was asked.

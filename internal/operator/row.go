@@ -23,15 +23,20 @@ type Row struct {
 	Now       time.Time // the database's time; if it is zero, the local clock decides whether the row is due
 	Hold      string    // "blocked", "paused" or empty; see [Box.MarkHolds]
 	Displaced bool      // a different message has taken the ID; see [Box.MarkDisplaced]
+	// Compensated and Succeeded are those of [inbox.Finding]; see [Box.MarkRisks]. Succeeded is also set in a
+	// row of [Result.Unchanged] whose success has prevented its cancellation.
+	Compensated, Succeeded bool
 	// Redelivery is the state of the inbox message if another delivery has overtaken the stored row, such as "running"
 	// or "processed". Only [Box.Status] sets it.
 	Redelivery string
 
-	onlyClaimed      bool // a process has claimed the inbox message, but has not recorded the start of its delivery
-	listedAsWaiting  bool // Store.ListWaiting returned the row, so Queue lacks the suffix of a retry queue
-	hasStoredError   bool // the row has an error, even if LastError is empty
-	hasFailureRecord bool // the stored message also has a row in the table of failed deliveries
-	scanIndex        int  // which scan found the row, if its list has several; see chainScans
+	onlyClaimed      bool   // a process has claimed the inbox message, but has not recorded the start of its delivery
+	metadata         string // the column of that name; only [Box.Read] sets it
+	listedAsDead     bool   // Store.ListDead returned the row, so Compensated and Succeeded are set
+	listedAsWaiting  bool   // Store.ListWaiting returned the row, so Queue lacks the suffix of a retry queue
+	hasStoredError   bool   // the row has an error, even if LastError is empty
+	hasFailureRecord bool   // the stored message also has a row in the table of failed deliveries
+	scanIndex        int    // which scan found the row, if its list has several; see chainScans
 }
 
 // State values that the queries in console.sql compute for a listed row. They are never stored.
@@ -152,14 +157,6 @@ func (r Row) HasFailed() bool { return r.Attempts > 0 }
 // HasExpiredLease reports whether the message is running under a lease that its process has not renewed in time.
 func (r Row) HasExpiredLease() bool { return r.State == "leased" && r.Until.Before(r.now()) }
 
-// Reused reports whether r is a dead inbox message with a "reused-" ID, or a displaced one.
-//
-// If a payload arrives with the ID of another message, the inbox stores it under a generated ID with that prefix. It
-// may be a separate event, or only a producer's retry, and the library cannot tell which.
-func (r Row) Reused() bool {
-	return r.inInbox() && r.State == "dead" && msgstate.ReplayMayRepeatEffect(r.MessageID, r.Displaced)
-}
-
 // OwnsID reports whether the row's ID still means this row. The stores cancel and reschedule by ID, so for an original
 // or a displaced row they would change another message.
 func (r Row) OwnsID() bool { return !r.IsOriginal() && !r.Displaced }
@@ -186,6 +183,8 @@ func (r Row) isSettledElsewhere() bool {
 }
 
 func (r Row) inInbox() bool { return r.Queue != "" }
+
+func (r Row) isDeadInInbox() bool { return r.inInbox() && r.State == "dead" }
 
 func (r Row) isRetrying() bool { return r.StoredStateName() == "retrying" }
 

@@ -216,14 +216,18 @@ func (n *numberScan) deadInInbox(ctx context.Context, f Filter, rows int) ([]Row
 
 	var found []Row
 	for _, r := range page {
-		found = append(found, n.completeRow(r.Envelope, msgrow.Row{
+		dead := n.completeRow(r.Envelope, msgrow.Row{
 			Seq:       r.Seq,
 			Queue:     r.Consumer,
 			State:     "dead",
 			Attempts:  r.Attempts,
 			LastError: r.LastError,
 			At:        r.DiedAt,
-		}))
+		})
+		dead.listedAsDead = true
+		dead.Compensated = r.Compensated
+		dead.Succeeded = r.Succeeded
+		found = append(found, dead)
 	}
 
 	return found, nil

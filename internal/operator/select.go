@@ -18,9 +18,9 @@ type Verdict int
 
 // The verdicts of [Order.Select].
 const (
-	Eligible      Verdict = iota // the action will be applied
-	Ineligible                   // the message is gone, or its state rules out the action
-	SkippedReused                // a filter matched the message, but it must be chosen by number; see [Action.MayRepeatEffect]
+	Eligible    Verdict = iota // the action will be applied
+	Ineligible                 // the message is gone, or its state rules out the action
+	SkippedRisk                // a filter matched the message, but its replay may repeat an effect; see [Order.ReasonsToSkip]
 )
 
 // judge returns the verdict on a selected row.
@@ -28,8 +28,8 @@ func (o Order) judge(r Row) Verdict {
 	switch {
 	case !o.AppliesTo(r):
 		return Ineligible
-	case len(o.Seqs) == 0 && o.MayRepeatEffect(r):
-		return SkippedReused
+	case len(o.ReasonsToSkip(r)) > 0:
+		return SkippedRisk
 	}
 	return Eligible
 }
@@ -121,6 +121,9 @@ func (o Order) selectNumbered(ctx context.Context, add func([]Row)) error {
 		if err != nil {
 			return err
 		}
+		if err := o.Box.markOutcomes(ctx, others); err != nil {
+			return err
+		}
 
 		rows := slices.Concat(listed, others)
 		slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(a.Seq, b.Seq) })
@@ -158,5 +161,5 @@ func (o Order) findInList(ctx context.Context, seqs NumberSet) (rows []Row, hasL
 		seqs = seqs[next:]
 	}
 
-	return rows, true, o.markDisplaced(ctx, rows)
+	return rows, true, o.mark(ctx, rows)
 }

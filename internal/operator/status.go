@@ -41,20 +41,23 @@ func (b *Box) Read(ctx context.Context, seq int64, withPayload bool) (m Message,
 
 	// The name of the lease owner ends in ClaimedSuffix from the claim until the start of the delivery is recorded.
 	m.onlyClaimed = m.inInbox() && strings.HasSuffix(m.Owner, rowformat.ClaimedSuffix)
+	m.metadata = m.Metadata
 	return m, nil
 }
 
-// Status returns the row with the number seq, and everything that [Row.StateName] and [Order.AppliesTo] need. A missing
-// message is not an error; see [Row.Exists].
+// Status returns the row with the number seq, and everything that [Row.StateName], [Row.Risks] and [Order.AppliesTo]
+// need. A missing message is not an error; see [Row.Exists].
 func (b *Box) Status(ctx context.Context, seq int64) (Row, error) {
 	rows, err := b.statuses(ctx, []int64{seq})
 	if err != nil {
 		return Row{Row: msgrow.Row{Seq: seq}}, err
 	}
-	return rows[0], nil
+
+	err = b.markOutcomes(ctx, rows)
+	return rows[0], err
 }
 
-// statuses returns the [Box.Status] of each number, in the same order.
+// statuses returns the [Box.Status] of each number, in the same order, without Compensated and Succeeded.
 func (b *Box) statuses(ctx context.Context, seqs []int64) ([]Row, error) {
 	rows, err := b.readRows(ctx, seqs)
 	if err != nil {

@@ -37,14 +37,16 @@ type amendmentJSON struct {
 	Topic     string `json:"topic,omitempty"`
 	MessageID string `json:"message_id,omitempty"`
 	InTime    bool   `json:"in_time"`
-	State     string `json:"state"` // as in the output of find; empty if the message was not found
+	Succeeded bool   `json:"succeeded,omitempty"` // too late, because the message's leased handler has returned nil
+	State     string `json:"state"`               // as in the output of find; empty if the message was not found
 	Sentence  string `json:"sentence"`
 }
 
 // amendHelp ends the help of cancel and reschedule.
 func (b messageBox) amendHelp() string {
 	applies := `The command applies to stored messages that are pending, scheduled or retrying. It is too late for a
-running message, and for a message that the broker will redeliver.`
+running message, and for a message that the broker will redeliver. It is also too late to cancel a
+message whose leased handler has already succeeded.`
 	if b.name == "outbox" {
 		applies = `The command applies to pending and scheduled messages. It is too late once a forwarder may have
 passed the message to the broker, which includes retrying and requeued messages.`
@@ -248,6 +250,7 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 		Seq:       cmp.Or(t.seq, t.finding.Seq),
 		MessageID: t.messageID,
 		InTime:    result.InTime,
+		Succeeded: result.Succeeded,
 		State:     string(result.State),
 	}
 	if a.box.name == "outbox" {
@@ -286,6 +289,8 @@ func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, chang
 		return "rescheduled; " + state
 	case result.InTime:
 		return "already " + state
+	case result.Succeeded:
+		return "too late, because " + msgstate.TooLateAfterSuccess + "; " + state
 	case a.box.name == "outbox" && looksUnpublished:
 		return "too late, because the broker may already have received it; " + state
 	}

@@ -238,12 +238,10 @@ func (r editRequest) run(ctx context.Context, app *cli.App, ed editor) error {
 		}
 	}
 
-	// A "reused-" row may duplicate another message, so the user must know before sending it again.
-	if ed.resendOperation.order.MayRepeatEffect(status) {
-		var reused stateTally
-		reused.add(status)
-		warnOfReused(app, reused)
-	}
+	// An edit replays the message, so the user must know what that may repeat.
+	var risky riskTally
+	risky.add(status, ed.resendOperation.order.Risks(status))
+	risky.warn(app)
 
 	changes := describeEdit(r.edit, r.flags.setMetadata, r.flags.removeMetadata)
 	err = app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",

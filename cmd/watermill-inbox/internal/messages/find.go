@@ -36,6 +36,7 @@ type findingJSON struct {
 	LastError      string     `json:"last_error,omitempty"`
 	By             string     `json:"by,omitempty"`
 	Erased         bool       `json:"erased,omitempty"`
+	outcomeJSON
 }
 
 // newFindingJSON converts a finding. The sentence is for people, so it has the error as text output displays it.
@@ -59,6 +60,7 @@ func newFindingJSON(f inbox.Finding) findingJSON {
 		StateName:      f.StateName(),
 		By:             f.By,
 		Erased:         f.Erased,
+		outcomeJSON:    outcomeOf(f),
 	}
 }
 
@@ -88,7 +90,8 @@ tenant and idempotency key. The skipped message leaves no record. Use --key and 
 earlier message.
 
 The original version of an edited message gets an additional line. Erased messages are marked, as
-they are in "outbox list" and "show".
+they are in "outbox list" and "show". The line of a dead inbox message says if it was compensated, or
+if its handler has succeeded. Its replay may then repeat an effect.
 
 A search by ID also lists the reused- rows that hold other payloads with that ID. Such a row may be a
 duplicate, so its replay may repeat the message's effect.`,

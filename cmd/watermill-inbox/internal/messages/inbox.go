@@ -87,6 +87,7 @@ type deadJSON struct {
 	Attempts  int        `json:"attempts"`
 	LastError string     `json:"last_error"`
 	DiedAt    *time.Time `json:"died_at"`
+	outcomeJSON
 }
 
 // editedJSON is the JSON form of the original version of an edited message.
@@ -105,6 +106,7 @@ func newDeadJSON(row inboxstore.DeadRow, include messageParts) deadJSON {
 	return deadJSON{
 		Seq:         row.Seq,
 		State:       "dead",
+		outcomeJSON: outcomeJSON{Compensated: row.Compensated, Succeeded: row.Succeeded},
 		Consumer:    row.Consumer,
 		messageJSON: newMessageJSON(row.Envelope, include),
 		Attempts:    row.Attempts,

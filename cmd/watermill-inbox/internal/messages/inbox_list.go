@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/render"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
@@ -38,6 +40,9 @@ func inboxListCommand(app *cli.App) *cobra.Command {
   canceled   messages that were canceled, or erased before they were handled
   edited     the original versions of edited messages
   any        all stored messages
+
+A dead message is marked as compensated if its dead hook has committed, and as succeeded if its
+leased handler has returned nil. Its replay may then repeat an effect; see "inbox replay".
 
 Except for dead and retrying, the lists read only the stored messages. They omit messages that
 are handled directly from a broker; use "find" or the console for those. These lists do not accept
@@ -160,7 +165,7 @@ func listDead(ctx context.Context, app *cli.App, box *operator.Box, p operator.P
 	}
 
 	err = app.Print(newListJSON(list), func(w io.Writer) {
-		render.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
+		render.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "OUTCOME", "LAST ERROR")
 		for i, row := range rows {
 			render.Row(
 				w,
@@ -170,6 +175,7 @@ func listDead(ctx context.Context, app *cli.App, box *operator.Box, p operator.P
 				list[i].MessageID,
 				row.Attempts,
 				render.Time(row.DiedAt),
+				cmp.Or(list[i].text(), "-"),
 				errorCell(msgstate.DisplayError(row.LastError)),
 			)
 		}
@@ -344,7 +350,7 @@ func listStored(ctx context.Context, app *cli.App, box *operator.Box, p operator
 			render.Row(
 				w,
 				m.Seq,
-				m.StateName(),
+				stateCell(m),
 				m.Consumer,
 				m.Topic,
 				m.MessageID,
@@ -360,6 +366,14 @@ func listStored(ctx context.Context, app *cli.App, box *operator.Box, p operator
 	}
 
 	return err
+}
+
+// stateCell returns the state of a message, with the outcome of a dead one, as in "dead,compensated".
+func stateCell(f inbox.Finding) string {
+	if outcome := outcomeOf(f).text(); outcome != "" {
+		return f.StateName() + "," + outcome
+	}
+	return f.StateName()
 }
 
 // timeHeading names the column of a message's time, whose meaning depends on the state.

@@ -21,9 +21,14 @@ func inboxReplayCommand(app *cli.App) *cobra.Command {
 a new number, and its attempt count is reset. If the messages have ordering keys, pause the consumer
 until the replay is complete. A message that dies again would otherwise be replayed after later ones.
 
-A row whose ID starts with "reused-" holds a payload that arrived with the ID of another message, so
-its replay may repeat that message's effect. Filters and --all skip such rows, and report their count.
-To replay such a row, give its number.`
+Filters and --all skip the messages whose replay may repeat an effect, and report their count:
+
+  compensated  its dead hook has committed, so a replay may repeat what the hook has undone
+  succeeded    its leased handler has returned nil, so a replay repeats its remote calls
+  reused-      it arrived with the ID of another message, and may be a duplicate
+
+--include-compensated and --include-succeeded include the first two kinds. A message of both kinds
+needs both flags. If you give its number, any of these messages is replayed after a warning.`
 
 	const short = "Deliver dead messages to their consumer again"
 	return operationCommand(app, inboxBox, "replay [NUMBER...]", short, long, inboxReplay)
@@ -32,13 +37,14 @@ To replay such a row, give its number.`
 // inboxReplay is the operation of the replay command. The edit command also uses it, to explain why a message was not
 // changed.
 var inboxReplay = operation{
-	order:         operator.Order{Action: operator.Replay},
-	promptFormat:  "replay %s",
-	participle:    "replayed",
-	requiredState: stateDead,
-	changedHint:   pollingHint,
-	pauseHint:     pauseHint,
-	unchangedHint: "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
+	order:           operator.Order{Action: operator.Replay},
+	promptFormat:    "replay %s",
+	participle:      "replayed",
+	requiredState:   stateDead,
+	changedHint:     pollingHint,
+	pauseHint:       pauseHint,
+	hasIncludeFlags: true,
+	unchangedHint:   "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 }
 
 func inboxDiscardCommand(app *cli.App) *cobra.Command {

@@ -153,6 +153,7 @@ func (m inboxMessage) toJSON() any {
 			Attempts:    m.attempts,
 			LastError:   m.lastError,
 			DiedAt:      render.JSONTime(f.At),
+			outcomeJSON: outcomeOf(f),
 		}
 
 	case f.State == inbox.StateEdited:
@@ -186,6 +187,10 @@ func (m inboxMessage) write(w io.Writer) {
 	f := m.finding
 	render.Field(w, "number", f.Seq)
 	render.Field(w, "state", f.StateName())
+	for _, risk := range outcomeOf(f).risks() {
+		render.Field(w, "outcome", string(risk)+". "+risk.Explanation())
+	}
+
 	render.Field(w, "consumer", f.Consumer)
 	m.content.write(w)
 	render.Field(w, "attempts", m.attempts)

@@ -39,13 +39,15 @@ type operation struct {
 
 	// hasFailedFlag reports whether the command has --failed, which limits it to rows that have failed.
 	hasFailedFlag bool
+	// hasIncludeFlags reports whether the command has the flags that include messages with a risk.
+	hasIncludeFlags bool
 }
 
 // changedJSON is the output of retry, give-up, replay, edit, requeue, republish and discard.
 type changedJSON struct {
 	Asked   int `json:"asked"` // number of selected messages
 	Changed int `json:"changed"`
-	Skipped int `json:"skipped,omitempty"` // reused- rows that a replay by filter left dead; not part of asked
+	Skipped int `json:"skipped,omitempty"` // compensated, succeeded and reused- messages that a replay by filter left dead; not part of asked
 }
 
 // maxListedNumbers is the most message numbers that a prompt lists. If messages are selected by filter, it
@@ -67,9 +69,9 @@ func runOperation(ctx context.Context, app *cli.App, db *database.DB, cmd *cobra
 
 	printFilters(app, cmd)
 	s.suggestIgnoreCase()
-	reportSkippedReused(app, selected.skippedReused)
+	selected.skippedRisky.reportSkipped(app)
 
-	total := changedJSON{Asked: selected.asked, Skipped: selected.skippedReused.total}
+	total := changedJSON{Asked: selected.asked, Skipped: selected.skippedRisky.total}
 	if total.Asked == 0 {
 		switch {
 		case total.Skipped > 0:
@@ -123,10 +125,16 @@ func (o operation) applyAndReport(
 	limit := selected.skipped.limit
 	progress := app.NewProgress(o.participle)
 
+	var skippedLate riskTally
 	result, err := o.order.Apply(ctx, selected.eligibleSeqs, operator.ApplyOptions{
 		MaxUnchanged: limit,
 		Progress:     func(changed int) { progress.Report(int64(changed), int64(len(selected.eligibleSeqs))) },
+		OnSkipped:    func(row operator.Row) { skippedLate.add(row, o.order.ReasonsToSkip(row)) },
 	})
+
+	skippedLate.reportSkipped(app)
+	total.Asked -= skippedLate.total
+	total.Skipped += skippedLate.total
 	total.Changed = result.Changed
 	if err != nil {
 		if ctx.Err() != nil {
@@ -141,7 +149,7 @@ func (o operation) applyAndReport(
 		return err
 	}
 
-	o.reportUnchanged(app, result.Unchanged, len(selected.eligibleSeqs)-total.Changed, limit)
+	o.reportUnchanged(app, result.Unchanged, result.Asked-result.Changed, limit)
 	if total.Changed == 0 {
 		return cli.ErrReported
 	}
@@ -178,6 +186,6 @@ func (o operation) confirm(ctx context.Context, app *cli.App, selected *selected
 		app.Notef("%s", o.warning)
 	}
 
-	warnOfReused(app, selected.reused)
+	selected.risky.warn(app)
 	return app.Confirm(ctx, o.promptFormat, selected.eligible.describe())
 }

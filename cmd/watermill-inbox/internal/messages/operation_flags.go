@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 )
 
 // selectionHelp ends the help of each bulk operation.
@@ -29,6 +30,11 @@ func operationCommand(app *cli.App, b messageBox, use, short, long string, o ope
 		cli.MarkFilters(cmd.Flags(), "failed")
 	}
 
+	included := func() []msgstate.Risk { return nil }
+	if o.hasIncludeFlags {
+		included = addIncludeFlags(cmd)
+	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
@@ -41,6 +47,7 @@ func operationCommand(app *cli.App, b messageBox, use, short, long string, o ope
 
 		o.order.Seqs = seqs
 		o.order.Filter = filter()
+		o.order.Included = included()
 		if onlyFailed {
 			o.order.Filter.State = stateRetrying
 			o.requiredState = stateRetrying

@@ -120,12 +120,12 @@ func (o operation) reportUnchanged(app *cli.App, rows []operator.Row, n, limit i
 }
 
 // showChanged prints the result of a bulk change, such as "2 of 3 messages replayed". changed.Skipped counts only the
-// reused- rows that a replay by filter has left out, and not the other skipped rows.
+// rows that a replay by filter has left out for their risks, and not the other skipped rows.
 func showChanged(app *cli.App, o operation, changed changedJSON) error {
 	return app.Print(changed, func(w io.Writer) {
 		line := fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle)
 		if changed.Skipped > 0 {
-			line += ", and " + pluralize(changed.Skipped, "reused- rows") + " skipped"
+			line += ", and " + pluralize(changed.Skipped, "messages") + " skipped"
 		}
 		render.Row(w, line)
 	})

@@ -18,11 +18,11 @@ type selectedRows struct {
 	eligibleSeqs []int64 // the eligible rows, in ascending order
 	eligible     stateTally
 	neverFailed  stateTally      // the eligible rows that have not failed
-	reused       stateTally      // the eligible rows whose replay may repeat another message's effect
+	risky        riskTally       // the eligible rows whose replay may repeat an effect
 	consumers    map[string]bool // of the eligible rows
 
-	skipped       skippedRows
-	skippedReused stateTally // the "reused-" rows that a replay by filter leaves out; not part of asked
+	skipped      skippedRows
+	skippedRisky riskTally // the rows that a replay by filter leaves out for their risks; not part of asked
 }
 
 // selectRows tallies the rows that order selects, and reports its progress.
@@ -47,8 +47,8 @@ func selectRows(ctx context.Context, app *cli.App, order operator.Order) (*selec
 // add counts row according to its verdict.
 func (s *selectedRows) add(order operator.Order, row operator.Row, verdict operator.Verdict) {
 	switch verdict {
-	case operator.SkippedReused:
-		s.skippedReused.add(row)
+	case operator.SkippedRisk:
+		s.skippedRisky.add(row, order.ReasonsToSkip(row))
 
 	case operator.Ineligible:
 		s.asked++
@@ -57,13 +57,11 @@ func (s *selectedRows) add(order operator.Order, row operator.Row, verdict opera
 	case operator.Eligible:
 		s.asked++
 		s.eligible.add(row)
+		s.risky.add(row, order.Risks(row))
 		s.consumers[row.Consumer()] = true
 
 		if !row.HasFailed() {
 			s.neverFailed.add(row)
-		}
-		if order.MayRepeatEffect(row) {
-			s.reused.add(row)
 		}
 	}
 }
