@@ -182,7 +182,7 @@ func (m *crashMachine) giveUpLast(t *rapid.T) {
 // replay moves the dead messages to the end of the queue, and resets their counts.
 func (m *crashMachine) replay(t *rapid.T) {
 	t.Logf("replay")
-	_, err := m.db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+	_, err := m.db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{IncludeCompensated: true})
 	require.NoError(t, err)
 
 	var others, replayed []*crashRecord

@@ -81,7 +81,7 @@ func TestB15_DeadMessageWithALostAckRunsOnlyIfReplayed(t *testing.T) {
 			run.verdict <- die
 			s.requireEffects(t, ^0, 1, 2)
 
-			_, err := s.db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: keyedConsumer})
+			_, err := s.db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: keyedConsumer, IncludeCompensated: true})
 			require.NoError(t, err)
 			s.requireEffects(t, ^0, 1, 2, 0)
 		})

@@ -208,7 +208,7 @@ func (m *reuseMachine) replayAll() {
 		}
 	}
 
-	got, err := m.sys.inbox.ReplayAllDead(m.t.Context(), inboxstore.DeadFilter{Consumer: reuseConsumer})
+	got, err := m.sys.inbox.ReplayAllDead(m.t.Context(), inboxstore.DeadFilter{Consumer: reuseConsumer, IncludeCompensated: true})
 	require.NoError(m.t, err)
 	require.Equal(m.t, want.Changed, got.Changed, "replayed messages")
 	require.Equal(m.t, want.Skipped, got.Skipped, "skipped messages")

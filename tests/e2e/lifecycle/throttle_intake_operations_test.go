@@ -223,7 +223,7 @@ func (s *intakeSystem) replayAll(intakeStep) error {
 		s.note("%s", r)
 		s.replay(r)
 	}
-	_, err := s.db.inbox.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: throttledConsumer})
+	_, err := s.db.inbox.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: throttledConsumer, IncludeCompensated: true})
 	return err
 }
 

@@ -269,7 +269,12 @@ func (a *app) retry() {
 	a.changeAll(a.sql.RetryAllNow)
 }
 
-func (a *app) replay() int { return a.changeAll(a.store.ReplayAllDead) }
+// replay replays the dead messages in bulk, including the compensated ones.
+func (a *app) replay() int {
+	changed, err := a.store.ReplayAllDead(a.t.Context(), inboxstore.DeadFilter{IncludeCompensated: true})
+	require.NoError(a.t, err)
+	return changed.Changed
+}
 
 func (a *app) changeAll(change func(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)) int {
 	changed, err := change(a.t.Context(), inboxstore.DeadFilter{})

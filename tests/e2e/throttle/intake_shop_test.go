@@ -76,7 +76,7 @@ func (p *shop) fail(err error, topic string, messages ...*message.Message) {
 }
 
 func (s *site) replayAll() int {
-	changed, err := s.inbox.ReplayAllDead(s.t.Context(), inboxstore.DeadFilter{})
+	changed, err := s.inbox.ReplayAllDead(s.t.Context(), inboxstore.DeadFilter{IncludeCompensated: true})
 	require.NoError(s.t, err)
 	return changed.Changed
 }
