@@ -14,8 +14,9 @@ import (
 // requested, and Changed is the number of rows that were changed.
 type Changed struct {
 	Asked, Changed int
-	// Skipped is the number of "reused-" rows that the inbox's ReplayAllDead left dead. Such a row holds a payload
-	// that arrived with the ID of another message. Asked does not include them. For other operations, Skipped is 0.
+	// Skipped is the number of messages that the inbox's ReplayAllDead left dead, because their replay may repeat an
+	// effect. Its filter's IncludeCompensated and IncludeSucceeded replay all but the "reused-" rows among them. Asked
+	// does not count them. For other operations, Skipped is 0.
 	Skipped int `json:",omitempty"`
 }
 

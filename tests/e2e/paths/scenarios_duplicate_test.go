@@ -1,6 +1,10 @@
 package paths_test
 
-import "github.com/ThreeDotsLabs/watermill/message"
+import (
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
 
 // A copy has the ID of "a". A twin has only its idempotency key.
 var duplicateScenarios = []scenario{
@@ -43,7 +47,7 @@ var duplicateScenarios = []scenario{
 		then: func(c *cell) {
 			c.seeStates()
 			c.keyInvalid.Store(false)
-			c.replayAll()
+			c.settleAfter(c.inbox.ReplayAllDead(c.t.Context(), inboxstore.DeadFilter{IncludeCompensated: true}))
 			c.resend()
 		},
 		want: once(outcome{runs: "a", hooks: "a", seen: "a dead"}),

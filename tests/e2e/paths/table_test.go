@@ -35,7 +35,7 @@ var (
 		runScenarios, deadScenarios, operatorScenarios, orderScenarios, cqrsScenarios,
 		guardScenarios, databaseScenarios, messageScenarios, refundScenarios, middlewareScenarios,
 		originScenarios, goChannelScenarios, conflictScenarios, completeScenarios, jobScenarios,
-		successScenarios,
+		successScenarios, replayScenarios,
 		rollbackScenarios,
 	)
 )

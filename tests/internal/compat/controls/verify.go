@@ -247,7 +247,7 @@ func (s *service) retryAll() {
 // requeueAll makes every retrying and dead message due.
 func (s *service) requeueAll() {
 	s.retryAll()
-	_, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{})
+	_, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{IncludeCompensated: true})
 	require.NoError(s.t, err)
 }
 

@@ -12,7 +12,7 @@ import (
 func (s *service) verifyReused() {
 	rows := inState(reused)
 	s.requireFoundByOriginalID(rows)
-	changed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{})
+	changed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{IncludeCompensated: true})
 	require.NoError(s.t, err)
 	others := len(inState(dead))
 	assert.Equal(s.t, inboxstore.Changed{Asked: others, Changed: others, Skipped: len(rows)}, changed)

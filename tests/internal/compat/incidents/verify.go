@@ -67,7 +67,7 @@ func (s *service) verifyEffects(deadWithoutHook []sample) {
 	require.Empty(s.t, s.hooks, "expired leases run no hook")
 
 	for _, s.failure = range []error{middleware.Permanent(errors.New("the card was declined")), nil} {
-		changed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{})
+		changed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{IncludeCompensated: true})
 		require.NoError(s.t, err)
 		require.Equal(s.t, len(dead)+len(atLimit), changed.Changed)
 		s.run(samples, s.drain)

@@ -203,7 +203,7 @@ func (s *service) verifyHooks() {
 
 // replay replays the consumer's dead messages, and checks their number.
 func (s *service) replay(consumer string, want int) {
-	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer})
+	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer, IncludeCompensated: true})
 	require.NoError(s.t, err)
 	require.Equal(s.t, want, replayed.Changed, consumer)
 }

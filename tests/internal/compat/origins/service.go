@@ -179,7 +179,7 @@ func (s *service) deliver(topic string, msg *message.Message) {
 
 // replay replays the consumer's only dead message.
 func (s *service) replay(consumer string) {
-	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer})
+	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer, IncludeCompensated: true})
 	require.NoError(s.t, err)
 	require.Equal(s.t, 1, replayed.Changed, consumer)
 }

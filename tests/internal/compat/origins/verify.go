@@ -86,7 +86,7 @@ func (s *service) verifyResends() {
 	require.ElementsMatch(s.t, contents(resent...), s.effects)
 
 	// The resent messages have taken the keys, so a replay would charge them twice.
-	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: charge})
+	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: charge, IncludeCompensated: true})
 	require.NoError(s.t, err)
 	require.Zero(s.t, replayed.Changed)
 }

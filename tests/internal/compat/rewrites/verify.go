@@ -291,7 +291,7 @@ func (s *service) requeueAll() {
 }
 
 func (s *service) replayAll() {
-	_, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{})
+	_, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{IncludeCompensated: true})
 	require.NoError(s.t, err)
 }
 

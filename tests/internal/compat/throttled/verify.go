@@ -132,7 +132,7 @@ func (s *service) sendDuplicates(all ...sample) {
 func (s *service) requeue(consumer string) {
 	_, err := s.in.RetryAllNow(s.ctx, inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(s.t, err)
-	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer})
+	replayed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer, IncludeCompensated: true})
 	require.NoError(s.t, err)
 	require.Equal(s.t, 1, replayed.Changed, consumer)
 }
