@@ -73,7 +73,18 @@ func hookRecordKeys(key inbox.Key, intake *rowformat.Intake) []inbox.Key {
 // It updates a record that is already marked too. A concurrent duplicate that reads from a snapshot then gets a
 // serialization failure instead of missing the dead letter of this transaction; see [sqlDedup.probeHookRecords].
 func (s *sqlDedup) storeSuccess(ctx context.Context, key inbox.Key, intake *rowformat.Intake) error {
-	for _, hookKey := range hookRecordKeys(key, intake) {
+	duplicates, err := s.findFailedDuplicates(ctx, key)
+	if err != nil {
+		return err
+	}
+
+	// The records of the duplicates keep a bulk replay from running them.
+	hookKeys := hookRecordKeys(key, intake)
+	for _, duplicate := range duplicates {
+		hookKeys = append(hookKeys, hookKeyOf(duplicate))
+	}
+
+	for _, hookKey := range hookKeys {
 		inserted, err := s.ensureHookRecord(ctx, hookKey)
 		if err != nil {
 			return err
@@ -85,6 +96,29 @@ func (s *sqlDedup) storeSuccess(ctx context.Context, key inbox.Key, intake *rowf
 	}
 
 	return nil
+}
+
+// findFailedDuplicates returns the consumer and ID of the other dead or retrying messages with the idempotency key of
+// key.
+func (s *sqlDedup) findFailedDuplicates(ctx context.Context, key inbox.Key) (duplicates []inbox.Key, err error) {
+	if key.IdempotencyKey == "" {
+		return nil, nil
+	}
+
+	const maxRowsRead = 1000 // of all consumers and tenants
+	args := []any{key.Tenant, key.IdempotencyKey, maxRowsRead, rowformat.RetrySuffix}
+	err = s.db.Each(ctx, "find_former_holder", args, func(scan sqlrun.Scan) error {
+		var queue, id string
+		if err := scan(&queue, &id); err != nil {
+			return err
+		}
+
+		if rowformat.Consumer(queue) == key.Consumer && id != key.MessageID {
+			duplicates = append(duplicates, inbox.Key{Consumer: key.Consumer, MessageID: id})
+		}
+		return nil
+	})
+	return duplicates, err
 }
 
 // ensureHookRecord inserts a hook record with the ID of hookKey, unless one exists, and reports whether it did.
@@ -233,6 +267,19 @@ func (s *sqlDedup) forgetSuccesses(ctx context.Context, records []*record) error
 	return nil
 }
 
+// forgetIntakeSuccess deletes the stored success of a leased intake whose completion is committing. The record of any
+// other processed message has no effect, but an intake's would suppress the dead hook of the throttled consumer.
+func (s *sqlDedup) forgetIntakeSuccess(ctx context.Context, intake *rowformat.Intake) error {
+	outcomes, err := s.readHookOutcomes(ctx, []inbox.Key{intake.Key()})
+	if err != nil {
+		return err
+	}
+	if !outcomes[0].succeeded {
+		return nil
+	}
+	return s.forgetSuccess(ctx, intake.HookKey(), outcomes[0])
+}
+
 // isStoredUnfinished reports whether a row that can still run, or be replayed, has the ID of key.
 func (s *sqlDedup) isStoredUnfinished(ctx context.Context, key inbox.Key) (bool, error) {
 	copies, err := s.facts.copyIDs(ctx, key.Consumer, key.MessageID)
@@ -270,6 +317,15 @@ func (s *sqlDedup) retainSuccessAtDeath(ctx context.Context, failed *record, hoo
 	if err != nil {
 		return err
 	}
+
+	// A success under the intake's name would suppress the hook too, and must not look like a compensation.
+	if !inHookRecord && hook.intake != nil && !hook.intake.Sibling {
+		inHookRecord, err = s.hasSucceeded(ctx, hook.intake.Key())
+		if err != nil {
+			return err
+		}
+	}
+
 	if !inHookRecord && !inFailureCount {
 		return nil
 	}

@@ -203,6 +203,13 @@ func (q intakeQueue) replaceDead(ctx context.Context, deadSeq, resentSeq int64) 
 // committed under the intake's name, so that it does not run again for the target.
 func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
+	if q.opts.CompletesLease && in.HasRow() {
+		forget := func(ctx context.Context) error { return q.dedup.forgetIntakeSuccess(ctx, &in) }
+		if err := q.db.WithoutScansThenRestore(forget)(ctx); err != nil {
+			return rowformat.Origin{}, err
+		}
+	}
+
 	if q.opts.DeadHookMayHaveRun && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
 		if err != nil {

@@ -53,6 +53,11 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 			return h.reportLostLease(err)
 		}
 
+		// An intake must ack or nack this delivery before the throttled consumer can finish the message's earlier copy.
+		if errors.Is(err, delivery.ErrLastAttemptUnfinished) && errors.Is(err, errNacked) {
+			return err
+		}
+
 		// An interrupted try, as in an outage that has outlasted the delivery's time limit, says nothing about the message.
 		if !isInterrupted(err) {
 			failures++

@@ -32,6 +32,8 @@ type IntakeOptions struct {
 	// IntakeRowIsProcessed is set if the transaction has marked the intake's inbox row as processed. If the target
 	// skips the message as a duplicate, the store then deletes that row, because no stored message refers to it.
 	IntakeRowIsProcessed bool
+	// CompletesLease is set if that transaction is the completion of a leased intake, whose success may be stored.
+	CompletesLease bool
 	// SkipsConflicts is set if the handler accepts message_id_reused. A conflict then leaves no dead letter.
 	SkipsConflicts bool
 	// Skipped, if set, receives the reason if the target does not accept the message.

@@ -121,6 +121,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B14_SuccessOutlastsDeathPurgeAndReplay", run: successOutlastsDeathPurgeAndReplay, omit: !h.Features.SQL},
 		{name: "B14_SuccessOfASeparateRowOutlastsThePurge", run: successOfASeparateRowOutlastsThePurge, omit: !h.Features.SQL},
 		{name: "B14_SuccessCoversItsIdempotencyKey", run: successCoversItsIdempotencyKey, omit: !h.Features.SQL},
+		{name: "B14_SuccessMarksADeadDuplicate", run: successMarksADeadDuplicate, omit: !h.Features.SQL},
 		{name: "B14_SuccessEndsWithItsDiscard", run: successEndsWithItsDiscard, omit: !h.Features.SQL},
 		{name: "B14_SuccessEndsWithThePurgeOfItsDeadLetter", run: successEndsWithThePurgeOfItsDeadLetter, omit: !h.Features.SQL},
 		{name: "B14_DiscardKeepsTheHookThatPrecededASuccess", run: discardKeepsTheHookThatPrecededASuccess, omit: !h.Features.SQL},

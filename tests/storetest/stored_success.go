@@ -153,6 +153,15 @@ func successCoversItsIdempotencyKey(t *testing.T, b *storedBench) {
 	require.Zero(t, twin.refunds)
 }
 
+func successMarksADeadDuplicate(t *testing.T, b *storedBench) {
+	twin := newPayment(t, b, "twin")
+	require.NoError(t, twin.bury(delivery.Details{}))
+
+	newPayment(t, b, "a").succeed()
+
+	require.True(t, b.deadRows(t)[0].Succeeded)
+}
+
 func successEndsWithItsDiscard(t *testing.T, b *storedBench) {
 	p := newPayment(t, b, "a")
 	p.succeed()
