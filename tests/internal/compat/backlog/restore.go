@@ -50,6 +50,8 @@ func RestoreWithAge(t *testing.T, db *sql.DB, d dialect.Dialect, file string, ag
 		"outbox_messages_errors": {"first_failed_at", "last_failed_at"},
 		// A heartbeat in the future would make migrate.Up fail.
 		"inbox_schema_routers": {"seen_at"},
+		// A registration expires after its retention.
+		"inbox_schema_consumers": {"seen_at"},
 		// An end applies only to the pause with the same paused_at.
 		"inbox_schema_pauses":     {"paused_at"},
 		"inbox_schema_pause_ends": {"paused_at", "ends_at"},

@@ -5,7 +5,7 @@
 //	go run ./tests/internal/compat/fill sqlite > schema-1.sqlite.sql
 //	go run ./tests/internal/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
 //
-// A flag selects the samples of one package instead: -backlog, -incidents, -leftovers, -origins or -throttled.
+// A flag selects the samples of one package instead: -backlog, -incidents, -leftovers, -origins, -payments or -throttled.
 //
 //	go run ./tests/internal/compat/fill -backlog sqlite > sqlite.sql
 //	go run ./tests/internal/compat/fill -backlog postgres://… > postgres.sql
