@@ -23,6 +23,8 @@ func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
 		"each unfinished message runs once":  (*service).verifyEffects,
 		"duplicates differ from conflicts":   (*service).verifyDigests,
 		"a stored success prevents the hook": (*service).verifyHooks,
+		"a stored success outlasts GiveUp":   (*service).verifyGiveUp,
+		"a stored success is not canceled":   (*service).verifyCancel,
 		"registered consumers are protected": (*service).verifyRegistrations,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -105,6 +107,48 @@ func (s *service) verifyHooks() {
 	s.run(func() { s.await(inbox.StateDead, waiting, retrying, succeeded, compensated) })
 
 	require.ElementsMatch(s.t, calls(waiting, retrying), s.hooks)
+
+	s.requireSuccessAfterDeath()
+}
+
+func (s *service) verifyGiveUp() {
+	s.run(func() { s.await(inbox.StateHandled, waiting) })
+	s.change(s.store.GiveUp, inbox.StateWaiting, succeeded)
+
+	s.requireSuccessAfterDeath()
+}
+
+// requireSuccessAfterDeath checks the succeeded samples once they are dead. That has deleted the failure counts in
+// which their successes were stored.
+func (s *service) requireSuccessAfterDeath() {
+	s.result = func(context.Context, string) error { return errDeclined }
+	s.runs = nil
+	s.hooks = nil
+
+	s.run(func() {
+		s.sendAll(succeeded)
+		s.await(inbox.StateDead, succeeded)
+	})
+	require.Empty(s.t, s.runs, "a duplicate of the dead letter is skipped")
+
+	s.change(s.store.ReplayDead, inbox.StateDead, succeeded)
+	s.run(func() { s.await(inbox.StateDead, succeeded) })
+	require.ElementsMatch(s.t, calls(succeeded), s.runs)
+	require.Empty(s.t, s.hooks)
+}
+
+func (s *service) verifyCancel() {
+	for id, want := range map[string]inbox.ChangeResult{
+		retrying:  {InTime: true, State: inbox.StateCanceled},
+		succeeded: {Succeeded: true, State: inbox.StateWaiting},
+	} {
+		for _, sample := range samples(id) {
+			result, err := s.store.Cancel(s.ctx, sample.consumer, id)
+			require.NoError(s.t, err)
+			require.Equal(s.t, want, result, "%v", sample)
+		}
+		s.await(want.State, id)
+	}
 }
 
 func (s *service) verifyRegistrations() {
