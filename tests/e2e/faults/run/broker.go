@@ -36,6 +36,7 @@ func (a assignment) queues() map[string]string {
 	if !a.basic() {
 		topics[intake] = placed
 		topics[printing] = a.Topics + ".labeled"
+		topics[chargingQueue] = a.Topics + ".payable"
 	}
 	return topics
 }

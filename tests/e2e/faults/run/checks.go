@@ -31,7 +31,7 @@ func checks(e engine, basic bool) []check {
 	// The observer shows that the first copies of a key's orders reach the queues in the order
 	// of their numbers. Later copies are duplicates, which have no effect.
 	parcels := check{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking, payout)}
-	return slices.Concat(commonChecks(e, all, []string{shipping, observer}), []check{parcels}, slotChecks())
+	return slices.Concat(commonChecks(e, all, []string{shipping, observer}), []check{parcels}, slotChecks(), chargingChecks())
 }
 
 // commonChecks requires one effect per order from all consumers, and the order of each key from the ordered ones.
@@ -40,8 +40,7 @@ func commonChecks(e engine, all, ordered []string) []check {
 	consumers := list(all)
 	const waits = `concat_ws(' ', state, 'attempt', attempt, 'due', due_at, 'leased until', lease_until, last_error)`
 	return []check{
-		{effectDoubled, true, `
-			SELECT consumer, id, concat(count(*), ' times') FROM effects WHERE consumer IN ` + consumers + ` GROUP BY consumer, id HAVING count(*) > 1`},
+		{effectDoubled, true, doubled(all)},
 		{"effect without a commit", true, `
 			SELECT consumer, id, '' FROM effects AS e WHERE consumer IN ` + consumers + ` AND NOT EXISTS (SELECT 1 FROM orders AS o WHERE o.id = e.id)`},
 		{effectsInverted, true, inversions(`"key"`, ordered...)},
@@ -50,11 +49,18 @@ func commonChecks(e engine, all, ordered []string) []check {
 			WHERE NOT EXISTS (SELECT 1 FROM effects AS e WHERE e.id = o.id AND e.consumer = c.name)`},
 		{"outbox not drained", false, `
 			SELECT topic, ` + e.orderID + `, ` + waits + ` FROM outbox_messages WHERE state NOT IN ('forwarded', 'canceled') ORDER BY seq`},
+		// Payments die by design, and chargingChecks examines their dead letters.
 		{"inbox not drained", false, `
-			SELECT consumer, ` + e.orderID + `, ` + waits + ` FROM inbox_stored WHERE state NOT IN ('processed', 'canceled') ORDER BY seq`},
+			SELECT consumer, ` + e.orderID + `, ` + waits + ` FROM inbox_stored
+			WHERE state NOT IN ('processed', 'canceled') AND NOT (state = 'dead' AND ` + ofChargers + `) ORDER BY seq`},
 		{"inbox row in a state without exit", false, `
 			SELECT consumer, message_id, concat('state ', state) FROM inbox_messages WHERE state IN ('a', 'l')`},
 	}
+}
+
+// doubled returns a query for the orders that have several effects of one consumer.
+func doubled(consumers []string) string {
+	return `SELECT consumer, id, concat(count(*), ' times') FROM effects WHERE consumer IN ` + list(consumers) + ` GROUP BY consumer, id HAVING count(*) > 1`
 }
 
 // inversions returns a query for the effects that follow the effect of a later order with the same

@@ -30,6 +30,9 @@ const (
 	intake   = "intake"   // receives orders like tracking, and stores them for payout
 	payout   = "payout"   // is throttled, and handles messages in order per key
 	observer = "observer" // only records published orders; see observe
+
+	charging      = "charging"       // charges payments from the durable inbox in leased mode, and refunds in its dead hook
+	chargingQueue = "charging_queue" // does the same with payments from the broker
 )
 
 const (
@@ -122,7 +125,11 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	r.AddConsumerHandler(tracking, topics[tracking], router.Configure(subscribers[tracking], s.trackingConfig(share)), s.handler(tracking))
 
 	if !s.basic() {
-		err := errors.Join(s.addLabeling(r, accepted, subscribers[printing], share), s.addPayout(r, accepted, subscribers[intake], share))
+		err := errors.Join(
+			s.addLabeling(r, accepted, subscribers[printing], share),
+			s.addPayout(r, accepted, subscribers[intake], share),
+			s.addCharging(r, accepted, subscribers[chargingQueue]),
+		)
 		if err != nil {
 			return err
 		}

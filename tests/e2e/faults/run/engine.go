@@ -24,6 +24,9 @@ type engine struct {
 	open    func(dsn string) (*sql.DB, error)
 	schema  []string // the application's tables
 	orderID string   // SQL expression for the order ID of a stored message
+	now     string   // SQL expression for the current time, as the library stores it
+	// trigger is a format that creates a row-level trigger from its name, event, condition and statement.
+	trigger string
 	// insertOrder inserts an order, and does nothing if it already exists.
 	insertOrder string
 	// database returns the DSN of the named database on the server.
@@ -40,10 +43,13 @@ const defaultEngine = "postgres"
 
 var engines = map[string]engine{
 	defaultEngine: {
-		dialect:     dialect.Postgres,
-		open:        func(dsn string) (*sql.DB, error) { return sql.Open("postgres", dsn) },
-		schema:      []string{postgresSchema},
-		orderID:     `convert_from(payload, 'UTF8')::json->>'id'`,
+		dialect: dialect.Postgres,
+		open:    func(dsn string) (*sql.DB, error) { return sql.Open("postgres", dsn) },
+		schema:  []string{postgresSchema},
+		orderID: `convert_from(payload, 'UTF8')::json->>'id'`,
+		now:     `clock_timestamp()`,
+		trigger: `CREATE FUNCTION %[1]s() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN %[4]s; RETURN NULL; END $$;
+			CREATE TRIGGER %[1]s AFTER %[2]s FOR EACH ROW WHEN (%[3]s) EXECUTE FUNCTION %[1]s()`,
 		insertOrder: `INSERT INTO orders ("key", n, id, process) VALUES ($1, $2, $3, $4) ON CONFLICT ("key", n) DO NOTHING`,
 		database: func(server, name string) string {
 			address, err := url.Parse(server)
@@ -78,6 +84,8 @@ var engines = map[string]engine{
 		open:        mysqluow.Open,
 		schema:      mysqlSchema,
 		orderID:     `JSON_VALUE(CONVERT(payload USING utf8mb4), '$.id')`,
+		now:         `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`,
+		trigger:     `CREATE TRIGGER %s AFTER %s FOR EACH ROW IF %s THEN %s; END IF`,
 		insertOrder: `INSERT IGNORE INTO orders ("key", n, id, process) VALUES ($1, $2, $3, $4)`,
 		database: func(server, name string) string {
 			return strings.TrimSuffix(server, "/") + "/" + name + "?parseTime=true&sql_mode=%27ANSI_QUOTES%27"

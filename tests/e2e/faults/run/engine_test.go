@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -14,9 +15,7 @@ import (
 
 // The checks find the same violations on each database, and the simulated full disk works on each.
 func TestChecksOnEveryDatabase(t *testing.T) {
-	for name, dsn := range map[string]string{
-		defaultEngine: servicetest.PostgresDSN(t), "mariadb": servicetest.MySQLDSN(t) + "?parseTime=true&sql_mode=%27ANSI_QUOTES%27",
-	} {
+	for name, dsn := range databases(t) {
 		t.Run(name, func(t *testing.T) {
 			e := engines[name]
 			db, err := e.open(dsn)
@@ -99,5 +98,77 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 			require.Equal(t, dialect.Infrastructure, e.dialect.Classify(err), "%v", err)
 			require.True(t, dberror.DiskFailure(err))
 		})
+	}
+}
+
+// The triggers log successes and expired leases on each database, and the checks reject only the wrong refunds.
+func TestPaymentChecksOnEveryDatabase(t *testing.T) {
+	const (
+		charge       = `INSERT INTO payment_events (id, event) VALUES ($1, '` + charged + `')`
+		refund       = `INSERT INTO payment_events (id, event) VALUES ($1, '` + refunded + `')`
+		replay       = `INSERT INTO payment_events (id, event) VALUES ($1, '` + replayed + `')`
+		record       = `INSERT INTO effects (consumer, id, process) VALUES ('` + charging + `', $1, 'p')`
+		recordHook   = `INSERT INTO inbox_messages (consumer, message_id) VALUES ('(dead hook)/` + charging + `', $1)`
+		storeSuccess = `INSERT INTO inbox_messages (consumer, message_id, had_success) VALUES ('(dead hook)/` + charging + `', $1, true)`
+		addSuccess   = `UPDATE inbox_messages SET had_success = true WHERE message_id = $1`
+		deleteRows   = `DELETE FROM inbox_messages WHERE message_id = $1`
+	)
+
+	for name, dsn := range databases(t) {
+		t.Run(name, func(t *testing.T) {
+			e := engines[name]
+			db, err := e.open(dsn)
+			require.NoError(t, err)
+			defer db.Close()
+
+			h, err := openHistory(filepath.Join(t.TempDir(), "history.tsv"), "-")
+			require.NoError(t, err)
+			defer h.file.Close()
+
+			require.NoError(t, createTables(t.Context(), db, e))
+			require.NoError(t, (&site{engine: e, db: db, history: h}).watchPayments(t.Context()))
+
+			takeLapsedLease := `INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until) VALUES ('` + charging + `', $1, 'l', 'r', ` + e.now + `)`
+			for id, statements := range map[string][]string{
+				"recorded":          {charge, storeSuccess, record},
+				"killed":            {takeLapsedLease, charge, deleteRows, refund},
+				"frozen":            {takeLapsedLease, charge, deleteRows, recordHook, refund, addSuccess},
+				"forgotten":         {takeLapsedLease, charge, storeSuccess, deleteRows, refund},
+				"never stored":      {charge, replay, takeLapsedLease, deleteRows, refund},
+				"recorded twice":    {charge, record, record},
+				"recorded refunded": {record, refund},
+				"refunded twice":    {refund, refund},
+			} {
+				insert := `INSERT INTO payments (id, consumer, kind) VALUES ($1, '` + charging + `', '` + ordinary + `')`
+				for _, statement := range append([]string{insert}, statements...) {
+					_, err := db.Exec(e.sql(statement), id)
+					require.NoError(t, err, statement)
+				}
+			}
+
+			found, err := violations(t.Context(), db, chargingChecks(), true)
+			require.NoError(t, err)
+
+			ids := map[string][]string{}
+			for _, v := range found {
+				ids[v.what] = append(ids[v.what], v.id)
+				slices.Sort(ids[v.what])
+			}
+			require.Equal(t, map[string][]string{
+				refundAfterSuccess:            {"forgotten"},
+				refundOfCharge:                {"never stored"},
+				"refund of a recorded charge": {"recorded refunded"},
+				"refund doubled":              {"refunded twice"},
+				effectDoubled:                 {"recorded twice"},
+				"payment lost":                {"forgotten", "frozen", "killed", "never stored", "refunded twice"}, // none has a dead letter
+			}, ids)
+		})
+	}
+}
+
+// databases returns the address of an empty database for each engine.
+func databases(t *testing.T) map[string]string {
+	return map[string]string{
+		defaultEngine: servicetest.PostgresDSN(t), "mariadb": servicetest.MySQLDSN(t) + "?parseTime=true&sql_mode=%27ANSI_QUOTES%27",
 	}
 }

@@ -28,6 +28,8 @@ type order struct {
 	ID string `json:"id"` // starts with the key and sequence number, to make histories readable
 	// Failures is the number of attempts that fail in each Kafka consumer.
 	Failures int `json:"failures,omitempty"`
+	// Payment is the kind of payment, in a message to one of the chargers.
+	Payment string `json:"payment,omitempty"`
 }
 
 func orderOf(msg *message.Message) (o order) {
@@ -123,6 +125,12 @@ func (s *stack) place(ctx context.Context, publisher message.Publisher, key stri
 
 		if err := publisher.Publish(s.queues()[billing], msg); err != nil {
 			return err
+		}
+
+		if !s.basic() && rand.IntN(4) == 0 {
+			if err := s.requestPayment(ctx, tx, o.ID); err != nil {
+				return err
+			}
 		}
 
 		if rand.IntN(20) == 0 {

@@ -34,7 +34,7 @@ type assignment struct {
 	Kafka                                       kafkaAssignment
 }
 
-// basic reports whether the run omits labeling and payout. They need the inbox, and a current program and schema.
+// basic reports whether the run omits labeling, payout and payments. They need the inbox, and a current program and schema.
 func (a assignment) basic() bool { return a.Rolling || variants[a.Broken].inboxOff }
 
 // roles maps each role to its main function, which calls ready after startup and runs until ctx is canceled.

@@ -13,7 +13,7 @@ import (
 
 // previousMigration is the latest migration of the release that -before names. That release must have the same schema
 // version, because no other can share the tables.
-const previousMigration = 11
+const previousMigration = 13
 
 // roll performs a rolling deployment and a rollback instead of injecting random faults. t.before is this program built
 // from an earlier release. Each replaced process is killed without a graceful shutdown.

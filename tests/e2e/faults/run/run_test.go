@@ -19,9 +19,9 @@ func TestMain(m *testing.M) {
 	servicetest.VerifyTestMain(m)
 }
 
-// A3, A8, A15, A19, B4, B15, B18, C5, C7: despite faults, every committed order has exactly one effect per consumer,
-// ordering guarantees and Running limits hold, and no message is left behind. Broken variants show that the checks can
-// fail. `make faults` runs longer and has more broken variants.
+// A3, A8, A15, A19, B4, B14, B15, B18, C5, C7: despite faults, every committed order has exactly one effect per consumer,
+// ordering guarantees and Running limits hold, no stored success is refunded, and no message is left behind. Broken
+// variants show that the checks can fail. `make faults` runs longer and has more broken variants.
 func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
 	t.Parallel()
 
@@ -36,8 +36,9 @@ func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
 		{"", 20 * time.Second, statusOK, "0 violations"},
 		{inboxOff, time.Minute, statusViolation, "VIOLATION: effect doubled"}, // ends at the violation
 		{recordedBefore, 5 * time.Second, statusViolation, "VIOLATION: effect lost: " + billing},
-		{staleOutput, 5 * time.Second, statusViolation, "VIOLATION: effect doubled: " + labeling},
-		{noThrottle, 5 * time.Second, statusViolation, "limit exceeded: " + payout},
+		{staleOutput, time.Second, statusViolation, "VIOLATION: effect doubled: " + labeling},
+		{noThrottle, time.Second, statusViolation, "limit exceeded: " + payout},
+		{forgottenSuccess, time.Second, statusViolation, "VIOLATION: " + refundAfterSuccess},
 	} {
 		t.Run("broken="+test.broken, func(t *testing.T) {
 			var out bytes.Buffer

@@ -20,6 +20,9 @@ CREATE TABLE effects (
 	seq bigserial, consumer text NOT NULL, id text NOT NULL,
 	process text NOT NULL, at timestamptz NOT NULL DEFAULT clock_timestamp()
 );
+CREATE TABLE payments (id text PRIMARY KEY, consumer text NOT NULL, kind text NOT NULL);
+CREATE TABLE payment_events (seq bigserial, id text NOT NULL, event text NOT NULL, at timestamptz NOT NULL DEFAULT clock_timestamp());
+CREATE INDEX ON payment_events (id);
 CREATE TABLE disk (is_full bool NOT NULL);
 INSERT INTO disk VALUES (false);
 CREATE FUNCTION write_to_disk() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -44,6 +47,11 @@ var mysqlSchema = append([]string{
 	`CREATE TABLE effects (
 		seq bigint AUTO_INCREMENT PRIMARY KEY, consumer varchar(100) NOT NULL, id varchar(200) NOT NULL,
 		process varchar(100) NOT NULL, at datetime(6) NOT NULL DEFAULT (UTC_TIMESTAMP(6)), KEY (id)
+	) COLLATE utf8mb4_bin`,
+	`CREATE TABLE payments (id varchar(200) PRIMARY KEY, consumer varchar(100) NOT NULL, kind varchar(100) NOT NULL) COLLATE utf8mb4_bin`,
+	`CREATE TABLE payment_events (
+		seq bigint AUTO_INCREMENT PRIMARY KEY, id varchar(200) NOT NULL, event varchar(100) NOT NULL,
+		at datetime(6) NOT NULL DEFAULT (UTC_TIMESTAMP(6)), KEY (id)
 	) COLLATE utf8mb4_bin`,
 	`CREATE TABLE disk (is_full bool NOT NULL)`,
 	`INSERT INTO disk VALUES (false)`,

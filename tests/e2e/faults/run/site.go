@@ -23,6 +23,7 @@ type site struct {
 	db                 *sql.DB // bypasses the proxies
 	topics             string  // prefix of the topic names
 	checks             []check
+	forgetsSuccess     bool                               // see [variant]
 	waiting            func(context.Context) (int, error) // counts the messages in the broker
 	history            *history
 	members            []*member
@@ -73,9 +74,13 @@ func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 	common.History = s.history.file.Name()
 	common.Topics = s.topics
 	s.checks = checks(s.engine, common.basic())
+	s.forgetsSuccess = variants[t.broken].forgetsSuccess
 
 	if !common.basic() {
 		if err := migrate.Throttle(ctx, s.db, s.dialect); err != nil {
+			return s, err
+		}
+		if err := s.watchPayments(ctx); err != nil {
 			return s, err
 		}
 	}

@@ -20,6 +20,7 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 
 	err := each(ctx, db, `
 		SELECT at, process, 'COMMITTED', '', id FROM orders WHERE id IN `+list(ids)+` UNION ALL
+		SELECT at, '-', upper(event), '', id FROM payment_events WHERE id IN `+list(ids)+` AND event <> '`+charged+`' UNION ALL
 		SELECT at, process, 'EFFECT', consumer, id FROM effects WHERE id IN `+list(ids)+` AND consumer <> '`+observer+`'`, nil,
 		func(scan func(...any) error) error {
 			var e event
@@ -54,8 +55,9 @@ func (v *violation) choose(story, faults []event) {
 	slices.SortFunc(story, byTime)
 
 	partner := map[string]string{labeling: printing, payout: intake}[v.consumer]
+	hasConsumer := slices.Contains(consumers, v.consumer) || slices.Contains(chargers, v.consumer)
 	for _, e := range story {
-		if e.subject == "" || e.subject == v.consumer || e.subject == partner || !slices.Contains(consumers, v.consumer) || v.consumer == observer {
+		if e.subject == "" || e.subject == v.consumer || e.subject == partner || !hasConsumer || v.consumer == observer {
 			v.story = append(v.story, e)
 		}
 	}

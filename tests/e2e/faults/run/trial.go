@@ -113,8 +113,20 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 			return nil, err
 		}
 
+		if !common.basic() {
+			if err := place.awaitPaymentCases(ctx); err != nil {
+				return nil, err
+			}
+		}
+
 		if found, err = place.drain(ctx, consumer, forwarder); err != nil {
 			return nil, err
+		}
+
+		if !common.basic() {
+			if err := place.closePayments(ctx, count); err != nil {
+				return nil, err
+			}
 		}
 
 		broken, err := place.violations(ctx)
@@ -161,6 +173,14 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 			found, _ = violations(timed, place.db, place.checks, false) // the database may be unavailable
 		}
 		cancel()
+		return nil
+	})
+
+	group.Go(func() error {
+		for timed.Err() == nil {
+			_ = place.replayPayments(timed) // the database may be unavailable
+			pause(timed, time.Second)
+		}
 		return nil
 	})
 

@@ -32,6 +32,8 @@ type variant struct {
 	unfenced bool
 	// unthrottled makes the first consumer process handle payout without the throttle.
 	unthrottled bool
+	// forgetsSuccess makes the replay of a payment delete its stored success.
+	forgetsSuccess bool
 }
 
 const (
@@ -44,6 +46,7 @@ const (
 	forgottenRetry   = "forgotten-retry"
 	staleOutput      = "output-after-takeover"
 	noThrottle       = "unthrottled-replica"
+	forgottenSuccess = "forgotten-success"
 )
 
 // variants are the negative controls, by the name that -broken takes.
@@ -58,6 +61,7 @@ var variants = map[string]variant{
 	forgottenRetry:   {forgetsRetries: true},
 	staleOutput:      {unfenced: true},
 	noThrottle:       {unthrottled: true},
+	forgottenSuccess: {forgetsSuccess: true},
 }
 
 // kafkaVariants are the variants that also apply to Kafka.
