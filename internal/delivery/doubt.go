@@ -57,6 +57,13 @@ func (d *Delivery) RecordReturnedNil() {
 	}
 }
 
+// ForgetReturnedNil reverts [Delivery.RecordReturnedNil], because the nil has not come from a handler. d may be nil.
+func (d *Delivery) ForgetReturnedNil() {
+	if d != nil {
+		d.effects.returnedNil.Store(false)
+	}
+}
+
 // ReturnedNil reports whether [Delivery.RecordReturnedNil] was called in the current run. d may be nil.
 func (d *Delivery) ReturnedNil() bool { return d != nil && d.effects.returnedNil.Load() }
 
@@ -70,6 +77,12 @@ func (d Doubt) Attach(err error) error {
 		return err
 	}
 	return doubtfulError{error: err, doubt: d}
+}
+
+// IsAttachedTo reports whether err has the doubt d from [Doubt.Attach].
+func (d Doubt) IsAttachedTo(err error) bool {
+	doubtful, ok := errors.AsType[doubtfulError](err)
+	return ok && doubtful.doubt == d
 }
 
 type doubtfulError struct {

@@ -42,11 +42,15 @@ var cqrsScenarios = []scenario{
 
 			c.replay()
 			c.see("replay: %s", c.states())
+			seeOutcome(c)
 
 			restoreEventName(c)
 			c.replay()
 		},
-		want: once(outcome{runs: "a a", seen: observations("retry: a dead", "replay: a dead")}),
+		want: once(outcome{
+			runs: "a a",
+			seen: observations("retry: a dead", "replay: a dead", "compensated false, succeeded false"),
+		}),
 	},
 	{
 		name:          "B7 cqrs ignores the broker's copy of a dead message",
