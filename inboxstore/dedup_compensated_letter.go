@@ -111,6 +111,12 @@ func (s *sqlDedup) findDeadLetter(ctx context.Context, key inbox.Key, hook hookR
 
 	letters = withoutUnrelated(letters, key)
 	if len(letters) == 0 {
+		var err error
+		if letters, err = s.readSucceededLetters(ctx, key); err != nil {
+			return nil, err
+		}
+	}
+	if len(letters) == 0 {
 		return nil, nil
 	}
 

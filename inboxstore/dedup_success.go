@@ -44,18 +44,31 @@ func (s sqlProtocol) StoreSuccess(ctx context.Context, key inbox.Key) error {
 	}
 
 	err := s.dedup.db.InNewTx(ctx, func(ctx context.Context) error {
-		// An erased message counts as processed too, and its key must not be stored again.
-		state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
+		finished, err := s.dedup.isProcessedOrErased(ctx, key)
 		if err != nil {
 			return err
 		}
-		if state == inboxProcessed {
+		if finished {
 			return nil
 		}
 
 		return s.dedup.storeSuccess(ctx, key, intake)
 	})
 	return wrap("store success", err)
+}
+
+// isProcessedOrErased reports whether a message needs no stored success. The key of an erased one must not be stored
+// again.
+func (s *sqlDedup) isProcessedOrErased(ctx context.Context, key inbox.Key) (bool, error) {
+	// An erasure deletes every row of a "reused-" message, which exists only as a stored row.
+	if rowformat.IsReused(key.MessageID) {
+		stored, err := s.isStoredUnfinished(ctx, key)
+		return !stored, err
+	}
+
+	// It marks any other message as processed.
+	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
+	return state == inboxProcessed, err
 }
 
 // hookRecordKeys returns the keys of a message's hook records. A message that came through an intake can become dead
@@ -121,6 +134,34 @@ func (s *sqlDedup) findFailedDuplicates(ctx context.Context, key inbox.Key) (dup
 	return duplicates, err
 }
 
+// readSucceededLetters returns the dead letters with the idempotency key of key whose handler has succeeded. Their hook
+// records lack that key if the record of a discarded message still has it.
+func (s *sqlDedup) readSucceededLetters(ctx context.Context, key inbox.Key) (letters []*ident.Compensated, err error) {
+	duplicates, err := s.findFailedDuplicates(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+
+	outcomes, err := s.readHookOutcomes(ctx, duplicates)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, duplicate := range duplicates {
+		if !outcomes[i].succeeded {
+			continue
+		}
+
+		found, err := s.readDeadLetters(ctx, duplicate.Consumer, duplicate.MessageID)
+		if err != nil {
+			return nil, err
+		}
+		letters = append(letters, found...)
+	}
+
+	return letters, nil
+}
+
 // ensureHookRecord inserts a hook record with the ID of hookKey, unless one exists, and reports whether it did.
 func (s *sqlDedup) ensureHookRecord(ctx context.Context, hookKey inbox.Key) (inserted bool, err error) {
 	state, holderID, err := s.insertInboxRow(ctx, hookKey)
@@ -141,7 +182,8 @@ func (s *sqlDedup) ensureHookRecord(ctx context.Context, hookKey inbox.Key) (ins
 // markHookRecord writes outcome to an existing hook record. A record without a committed hook remains one, whatever
 // outcome.compensated says, because only the insert of a record runs the hook.
 func (s *sqlDedup) markHookRecord(ctx context.Context, hookKey inbox.Key, outcome hookOutcome) error {
-	_, err := s.db.Exec(ctx, "mark_hook_record", hookKey.Consumer, hookKey.MessageID, outcome.succeeded, !outcome.compensated)
+	setSkipped := !outcome.compensated
+	_, err := s.db.Exec(ctx, "mark_hook_record", hookKey.Consumer, hookKey.MessageID, outcome.succeeded, setSkipped)
 	return err
 }
 

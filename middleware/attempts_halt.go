@@ -53,6 +53,8 @@ func (e *executor) burySucceeded(halt *delivery.Halt, hasAdvanceCount bool) erro
 	var leaseLost error
 	err := retryLookup(d.UntilShutdown(), e.policy.Ending, e.logUnavailable, func() (err error) {
 		res, err = e.writer.storeFailure(r, f)
+		f.alreadyCounted = f.alreadyCounted || res.alreadyCounted // the write can fail after its count has committed
+
 		if errors.Is(err, inbox.ErrInFlight) && !errors.Is(err, delivery.ErrRowLocked) {
 			leaseLost = err // another delivery has the message
 			return nil

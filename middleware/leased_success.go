@@ -42,7 +42,7 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 	delays := h.cfg.Retry.newBackoff()
 	for failures := 0; ; {
 		err := h.tryCompletion(msg, insertAfresh)
-		if err == nil || h.isRehearsed {
+		if err == nil || h.isRehearsed || isHeldByTarget(err) {
 			return err
 		}
 
@@ -51,11 +51,6 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 
 		if errors.Is(err, inbox.ErrLeaseLost) && inbox.Transient(err) { // a function of OnComplete can return it too
 			return h.reportLostLease(err)
-		}
-
-		// An intake must ack or nack this delivery before the throttled consumer can finish the message's earlier copy.
-		if errors.Is(err, delivery.ErrLastAttemptUnfinished) && errors.Is(err, errNacked) {
-			return err
 		}
 
 		// An interrupted try, as in an outage that has outlasted the delivery's time limit, says nothing about the message.
@@ -73,6 +68,16 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 			return h.abandonSuccess(msg, err)
 		}
 	}
+}
+
+// isHeldByTarget reports whether a throttle.Intake could not store its message, because the throttled consumer is
+// handling an earlier copy. That consumer may wait for the end of this delivery, and a stored success would suppress its
+// dead hook.
+func isHeldByTarget(err error) bool {
+	if errors.Is(err, delivery.ErrLastAttemptUnfinished) {
+		return errors.Is(err, errNacked)
+	}
+	return errors.Is(err, inbox.ErrInFlight) && delivery.DoubtIntake.IsAttachedTo(err)
 }
 
 // isInterrupted reports whether the library has ended a transaction's wait, for example for an unavailable database.

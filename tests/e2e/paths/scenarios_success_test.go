@@ -111,6 +111,20 @@ var successScenarios = []scenario{
 		want: succeededAndDead.but(outcome{runs: "a a"}),
 	},
 	{
+		name:  "A15 duplicate of a success whose key a discarded message has had",
+		needs: noTransaction,
+		given: func(c *cell) {
+			c.script("a", decline)
+			c.script("twin", complete(fail))
+		},
+		then: func(c *cell) {
+			c.discard()
+			c.send(c.twin())
+			c.send(withMetadata(c.payment("third"), "key", "key-a"))
+		},
+		want: outcome{runs: "a twin", effects: "twin", hooks: "a", states: "twin dead"},
+	},
+	{
 		name:    "A15 B14 replay of a success is declined",
 		needs:   noTransaction,
 		handler: []action{complete(fail), decline},
