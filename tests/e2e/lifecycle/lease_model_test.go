@@ -52,7 +52,7 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 		for state == inbox.StateFailing {
 			result := runSucceeds
 			if len(script) < 4 {
-				result = pick(t, runSucceedsWithoutLease, runFailsWithoutLease, runFailsWithoutLease, runFails, runFails, runIsNotRecorded)
+				result = pick(t, runSucceedsWithoutLease, runFailsWithoutLease, runFailsWithoutLease, runFails, runFails, runFails, runIsNotRecorded)
 			}
 
 			script = append(script, result)
