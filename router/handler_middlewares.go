@@ -13,9 +13,13 @@ import (
 // warnOfDeduplicator reports Watermill's Deduplicator among the middlewares of a handler with an inbox. Without an
 // inbox, it can be a deliberate filter.
 func (r *Router) warnOfDeduplicator(p *plan, logger watermill.LoggerAdapter) {
-	if p.hasInbox && introspect.HasMiddleware(embeddedRouter(r), p.spec.name, (*wm.Deduplicator).Middleware) {
+	if p.hasInbox && r.hasDeduplicator(p) {
 		pipeline.LogDeduplicator.Log(logger, p.subjectFields())
 	}
+}
+
+func (r *Router) hasDeduplicator(p *plan) bool {
+	return introspect.HasMiddleware(embeddedRouter(r), p.spec.name, (*wm.Deduplicator).Middleware)
 }
 
 // placement returns the settings of the check for middlewares inside the handler's transaction.

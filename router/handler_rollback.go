@@ -15,6 +15,12 @@ func (h *handler) rerunMiddlewaresAfterRollbacks() {
 		return
 	}
 
+	// A filter that lets each message pass once would drop the second pass. Without an inbox, such a filter is usual,
+	// and nothing would notice the loss.
+	if !h.plan.hasInbox || h.router.hasDeduplicator(&h.plan) {
+		return
+	}
+
 	// Only an error can end a pass through the middlewares, because they may act on a success, as by deleting a stored
 	// payload. For that error, Watermill's PoisonQueue would publish healthy messages, its CircuitBreaker would open, and
 	// its Retry would call the handler with the used context.

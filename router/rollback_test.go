@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,8 @@ type depositService struct {
 	handler *message.Handler
 	in      chan *message.Message
 	queued  chan struct{} // closed once the whole burst is waiting
+
+	hasFailed atomic.Bool // see commitUnlessFirstFailure
 
 	mu        sync.Mutex
 	committed []string
@@ -139,8 +142,14 @@ func (s *depositService) deposit(msg *message.Message) error {
 	})
 }
 
-// deliverBurst runs the router until every deposit is acked.
+// deliverBurst calls sendBurst, and requires that a message has passed the middlewares again.
 func (s *depositService) deliverBurst() {
+	s.sendBurst()
+	require.Greater(s.t, s.passesOf("01"), 1, "a healthy message is rolled back, and passes the middlewares again")
+}
+
+// sendBurst runs the router until every deposit is acked.
+func (s *depositService) sendBurst() {
 	stop := testutil.Run(s.t, s)
 	defer stop()
 
@@ -156,8 +165,6 @@ func (s *depositService) deliverBurst() {
 	for _, msg := range sent {
 		testutil.Receive(s.t, "the ack of "+msg.UUID, msg.Acked())
 	}
-
-	require.Greater(s.t, s.passesOf("01"), 1, "a healthy message is rolled back, and passes the middlewares again")
 }
 
 func (s *depositService) deadIDs() (ids []string) {
@@ -237,6 +244,56 @@ func TestA21_RerunIgnoresWhatAMiddlewareMakesOfTheRollback(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestA21_DeduplicatorDropsNoRerun(t *testing.T) {
+	for name, cfg := range map[string]router.SubscriberConfig{
+		"without an inbox": {EnableInbox: router.Off},
+		"accepted":         {AcceptWarnings: []string{"deduplicator_drops_retries"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newDepositService(t)
+				subscriber := router.Configure(fake.Subscriber(s.in), cfg)
+				byID := func(msg *message.Message) (string, error) { return msg.UUID, nil }
+				deduplicator := &builtin.Deduplicator{KeyFactory: byID, Repository: new(seenKeys), Timeout: time.Second}
+
+				depositAll := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+					<-s.queued
+					return nil, s.commitUnlessFirstFailure(ctx, messages)
+				}
+				handler := s.AddBatchHandler("billing", "deposits", subscriber, router.BatchConfig{MaxMessages: 10}, depositAll)
+				handler.AddMiddleware(deduplicator.Middleware)
+
+				s.sendBurst()
+
+				assert.ElementsMatch(t, depositIDs(), s.committed)
+			})
+		})
+	}
+}
+
+// commitUnlessFirstFailure fails the first batch that has several messages.
+func (s *depositService) commitUnlessFirstFailure(ctx context.Context, messages []*message.Message) error {
+	if len(messages) > 1 && s.hasFailed.CompareAndSwap(false, true) {
+		return errPlanned
+	}
+
+	return uow.AfterCommit(ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, msg := range messages {
+			s.committed = append(s.committed, msg.UUID)
+		}
+	})
+}
+
+// seenKeys is a repository for Watermill's Deduplicator that starts no goroutine.
+type seenKeys struct{ sync.Map }
+
+func (k *seenKeys) IsDuplicate(_ context.Context, key string) (bool, error) {
+	_, seen := k.LoadOrStore(key, true)
+	return seen, nil
 }
 
 func TestA21_SlowRerunGetsASeparateTransaction(t *testing.T) {

@@ -8,11 +8,10 @@ import (
 )
 
 // errorDrivenMiddlewares names the functions of Watermill's middlewares that act on every error, and let a success pass.
-// The compiler adds "-fm" to the name of a method value.
 var errorDrivenMiddlewares = []string{
-	"github.com/ThreeDotsLabs/watermill/message/router/middleware.CircuitBreaker.Middleware-fm",
-	"github.com/ThreeDotsLabs/watermill/message/router/middleware.poisonQueue.Middleware-fm",
-	"github.com/ThreeDotsLabs/watermill/message/router/middleware.Retry.Middleware-fm",
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware.CircuitBreaker.Middleware" + methodValueSuffix,
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware.poisonQueue.Middleware" + methodValueSuffix,
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware.Retry.Middleware" + methodValueSuffix,
 }
 
 // WrapErrorDrivenMiddlewares replaces each CircuitBreaker, PoisonQueue and Retry that a *message.Router applies to a
