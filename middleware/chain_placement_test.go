@@ -190,6 +190,27 @@ func TestA28_PoisonQueueAfterTheChainLeavesTheMessageUnprocessed(t *testing.T) {
 	})
 }
 
+func TestA28_PoisonQueueIsFoundAfterACleanRun(t *testing.T) {
+	b := newBench(t)
+	poison, err := builtin.PoisonQueue(&fake.Publisher{}, "poison")
+	require.NoError(t, err)
+
+	poisoning := poison(withoutOutput(failingOnceAfter(writeEffect)))
+	handler := afterChain(t, b, func(msg *message.Message) error {
+		if msg.UUID == "clean" {
+			return writeEffect(msg)
+		}
+		_, err := poisoning(msg)
+		return err
+	})
+
+	require.NoError(t, call(t, handler, "clean"))
+	require.NoError(t, call(t, handler, "poisoned"))
+
+	require.Len(t, b.deadRows(t), 1)
+	b.requireEffects(t, "clean")
+}
+
 func TestA28_RetryThatRepeatsNoUseOfTheTransactionIsAllowed(t *testing.T) {
 	t.Run("in Application, around a handler with a goroutine", func(t *testing.T) {
 		b := newBench(t)

@@ -102,11 +102,29 @@ func (p *Placement) wrap(handler message.HandlerFunc) message.HandlerFunc {
 		c.findIn([]string{file})
 	}
 
-	return func(msg *message.Message) ([]*message.Message, error) {
+	// A run can fail before it uses the transaction. No stack shows PoisonQueue then, but the inbox row would commit, and
+	// the requeued message would be skipped. Only that message fails. Its error is permanent, because each retry would
+	// publish another copy.
+	return func(msg *message.Message) (produced []*message.Message, err error) {
+		ctx := msg.Context()
+		earlierReason := msg.Metadata[wm.ReasonForPoisonedKey]
+
 		if c.hasPassed() {
-			return handler(msg)
+			produced, err = handler(msg)
+		} else {
+			produced, err = c.runMessage(msg, handler)
 		}
-		return c.runMessage(msg, handler)
+		if err != nil {
+			return produced, err
+		}
+
+		reason := msg.Metadata[wm.ReasonForPoisonedKey]
+		wasPoisoned := reason != "" && reason != earlierReason
+		if wasPoisoned && c.rejectsPoisoning {
+			return nil, backoff.Permanent(c.refuse(ctx, misplacedPoisonQueue))
+		}
+
+		return produced, nil
 	}
 }
 
@@ -117,7 +135,7 @@ func (p *Placement) wrap(handler message.HandlerFunc) message.HandlerFunc {
 type PlacementCheck struct {
 	logger           watermill.LoggerAdapter
 	rejected         []*misplaced
-	rejectsPoisoning bool   // see runMessage
+	rejectsPoisoning bool   // see [Placement.wrap]
 	onUse            func() // inspectStack, which would otherwise be allocated for each run
 
 	found       atomic.Pointer[misplaced]
@@ -160,30 +178,12 @@ func (c *PlacementCheck) Run(ctx context.Context, handle func() error) (err erro
 }
 
 // runMessage is [PlacementCheck.Run] for a handler of single messages.
-//
-// It also covers a run that fails before it uses the transaction. No stack shows PoisonQueue then, but the inbox row
-// would commit, and the requeued message would be skipped. Only that message fails. Its error is permanent, because each
-// retry would publish another copy.
-func (c *PlacementCheck) runMessage(msg *message.Message, handler message.HandlerFunc) ([]*message.Message, error) {
-	ctx := msg.Context()
-	earlierReason := msg.Metadata[wm.ReasonForPoisonedKey]
-
-	var produced []*message.Message
-	err := c.Run(ctx, func() (err error) {
+func (c *PlacementCheck) runMessage(msg *message.Message, handler message.HandlerFunc) (produced []*message.Message, err error) {
+	err = c.Run(msg.Context(), func() (err error) {
 		produced, err = handler(msg)
 		return err
 	})
-	if err != nil {
-		return produced, err
-	}
-
-	reason := msg.Metadata[wm.ReasonForPoisonedKey]
-	wasPoisoned := reason != "" && reason != earlierReason
-	if wasPoisoned && c.rejectsPoisoning {
-		return nil, backoff.Permanent(c.refuse(ctx, misplacedPoisonQueue))
-	}
-
-	return produced, nil
+	return produced, err
 }
 
 // inspectStack looks for a misplaced middleware among the callers of a use of the transaction.
