@@ -89,6 +89,7 @@ type Router struct {
 	mu              sync.Mutex           // guards the fields below
 	registeredSpecs []handlerSpec        // the handlers that were added through this type before Run
 	handlers        map[*handler]bool    // those with an open subscription
+	holds           []hold               // see holdBackMessages
 	latePlans       []plan               // predicted, for the handlers that were added since then and wait for RunHandlers
 	deferredNames   []*handler           // those whose new names are recorded at the end of startup
 	subscribers     []message.Subscriber // closed at shutdown
@@ -186,14 +187,14 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 // forwarders, stops the background workers and closes the subscribers.
 //
 // If ctx is canceled or Close is called during startup, Run skips the remaining checks, closes the
-// subscribers and returns nil. It still reports a failure that it has found by then.
+// subscribers and returns nil. It still returns invalid handler settings and failed subscriptions.
 //
 // Run can be called only once. Later calls return [ErrUsed].
 func (r *Router) Run(ctx context.Context) error {
 	if !r.runOrCloseCalled.CompareAndSwap(false, true) {
 		return ErrUsed
 	}
-	defer close(r.done)
+	defer r.finish()
 
 	// Repeated log lines are summarized periodically. Flush logs the counts that are still pending.
 	defer logline.Flush(r.logger)

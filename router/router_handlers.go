@@ -187,19 +187,19 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 	}
 	spec.missingArgument = asAdded.missingArgument
 
+	predicted := r.predictPlan(spec)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
 	// A late handler is checked when it subscribes, but the check of another can depend on it; see hasBrokerHandler.
 	if r.runOrCloseCalled.Load() {
-		predicted := r.predictPlan(spec)
-
-		r.mu.Lock()
-		defer r.mu.Unlock()
 		r.latePlans = append(r.latePlans, predicted)
 		return outer
 	}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.registeredSpecs = append(r.registeredSpecs, spec)
+	r.holdBackMessages(&predicted)
 	return outer
 }
 

@@ -1,7 +1,7 @@
 // Package inprocess tells a forwarder when the handlers on a GoChannel have acked a message.
 //
 // A GoChannel stores nothing, so the outbox row is a message's only durable copy until every handler with an inbox has
-// processed or stored it. The channel reports no acks to its publisher, and passes on copies without their contexts.
+// processed or stored it. The channel reports no acks to its publisher, and by default drops a message's context.
 // Both sides therefore meet here, and identify a message by its channel, topic and ID.
 package inprocess
 
@@ -49,6 +49,14 @@ func Register(s Subscription) *Receiver {
 
 	receivers.byTopic[s.Topic] = append(receivers.byTopic[s.Topic], r)
 	return r
+}
+
+// Hold makes the forwarders retain a topic's messages for a handler that has not subscribed yet, until
+// [Receiver.Unregister] is called. layers is as in [Subscription].
+func Hold(topic string, layers []message.Subscriber) *Receiver {
+	takesNoMessages := make(chan struct{})
+	close(takesNoMessages)
+	return Register(Subscription{Topic: topic, Layers: layers, Stopping: takesNoMessages})
 }
 
 // Unregister lets the forwarders publish to the topic without regard to r.

@@ -131,6 +131,30 @@ func TestC5_HandlersPassABacklogOnThroughOneGoChannel(t *testing.T) {
 	})
 }
 
+func TestC5_BacklogWaitsForAnotherRoutersHandler(t *testing.T) {
+	suite.OnEngines(t, func(t *testing.T, s *service) {
+		s.commit("orders", "order")
+		s.commit("mails", "mail")
+
+		var later *router.Router
+		handled := &fake.Publisher{}
+		s.runMonolith(gochannel.Config{}, func(r *router.Router, channel *gochannel.GoChannel) {
+			r.AddConsumerHandler("mail", "mails", channel, recording(handled))
+
+			var err error
+			later, err = router.New(s.config, s.log)
+			require.NoError(t, err)
+			later.AddConsumerHandler("billing", "orders", channel, recording(handled))
+		})
+		testutil.Eventually(t, "the first router's message", func() bool { return handled.Count() == 1 })
+
+		defer testutil.Run(t, later)()
+		s.awaitEmptyOutbox()
+
+		require.Equal(t, []string{"mail", "order"}, sortedIDs(handled))
+	}, "sqlite", "postgres")
+}
+
 func TestC5_StoredMessageLeavesTheOutbox(t *testing.T) {
 	onChannels(t, func(t *testing.T, s *service, cfg gochannel.Config) {
 		store := s.inbox.(*inboxstore.Store)
