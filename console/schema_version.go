@@ -16,6 +16,9 @@ import (
 //
 // The result is not cached, because a migration can run while the console is being served.
 func (c *console) checkVersionOrRespond(w http.ResponseWriter, r *http.Request, a Access) bool {
+	// A deadline that expires during a slow check could not be extended for the action.
+	extendWriteDeadline(w)
+
 	// Detach keeps the query out of any transaction of the application that the request's context carries.
 	ctx := uow.Detach(r.Context())
 
