@@ -123,9 +123,18 @@ func TestC5_DefaultDelayOfTheHandlersPublisher(t *testing.T) {
 					return b.delayedOutput(msg.Context())
 				})
 
-				hours := b.delayHours(t, message.NewMessage("1", nil))
+				// A leased handler has returned nil when the generator fails, so its message is not retried.
+				messages := message.Messages{message.NewMessage("1", nil)}
+				deadCount := 0
+				if cfg.Mode == router.Leased {
+					messages = append(messages, message.NewMessage("2", nil))
+					deadCount = 1
+				}
+
+				hours := b.delayHours(t, messages...)
 
 				require.Equal(t, map[string]int{"published": 1, "context": 2, "metadata": 3, "plain": 5}, hours)
+				require.Len(t, b.listDead(t), deadCount)
 				require.NotContains(t, b.log.String(), "handler_publisher_unused")
 			})
 		})

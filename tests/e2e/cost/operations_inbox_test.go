@@ -54,7 +54,7 @@ var inboxOperations = []operation{
 		check(storeapi.InboxOf(f.in).Bury(ctx, dead(key), details))
 
 		duplicate := message.NewMessageWithContext(ctx, key.MessageID, nil)
-		delivery.New(duplicate, delivery.Pipeline{}).RecordDeadHook(key.Consumer)
+		delivery.New(duplicate, delivery.Pipeline{}).CheckHookRecords(key.Consumer)
 		f.transaction(duplicate.Context(), func(ctx context.Context) {
 			equal(inbox.Fresh, must(f.in.TryBegin(ctx, f.key())))
 			equal(inbox.Duplicate, must(f.in.TryBegin(ctx, key)))
