@@ -190,6 +190,31 @@ func TestA28_PoisonQueueAfterTheChainLeavesTheMessageUnprocessed(t *testing.T) {
 	})
 }
 
+func TestA28_RequeuedMessageIsPoisonedAgainForTheSameReason(t *testing.T) {
+	b := newBench(t)
+	poison, err := builtin.PoisonQueue(&fake.Publisher{}, "poison")
+	require.NoError(t, err)
+
+	handler := afterChain(t, b, failingOnceAfter(func(msg *message.Message) error {
+		require.Equal(t, errPlanned.Error(), msg.Metadata.Get(builtin.ReasonForPoisonedKey))
+		return nil
+	}), poison)
+
+	requeue := func() {
+		msg := message.NewMessageWithContext(t.Context(), "m", nil)
+		msg.Metadata.Set(builtin.ReasonForPoisonedKey, errPlanned.Error())
+		_, err := handler(msg)
+		require.NoError(t, err)
+	}
+	const processed = "SELECT message_id FROM inbox_messages WHERE state = 'p'"
+
+	requeue()
+	require.Empty(t, b.column(t, processed))
+
+	requeue()
+	require.Equal(t, []string{"m"}, b.column(t, processed))
+}
+
 func TestA28_PoisonQueueIsFoundAfterACleanRun(t *testing.T) {
 	b := newBench(t)
 	poison, err := builtin.PoisonQueue(&fake.Publisher{}, "poison")

@@ -107,7 +107,7 @@ func (p *Placement) wrap(handler message.HandlerFunc) message.HandlerFunc {
 	// publish another copy.
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		ctx := msg.Context()
-		earlierReason := msg.Metadata[wm.ReasonForPoisonedKey]
+		earlierReason := markReason(msg)
 
 		if c.hasPassed() {
 			produced, err = handler(msg)
@@ -118,9 +118,7 @@ func (p *Placement) wrap(handler message.HandlerFunc) message.HandlerFunc {
 			return produced, err
 		}
 
-		reason := msg.Metadata[wm.ReasonForPoisonedKey]
-		wasPoisoned := reason != "" && reason != earlierReason
-		if wasPoisoned && c.rejectsPoisoning {
+		if c.rejectsPoisoning && earlierReason.wasReplacedIn(msg) {
 			return nil, backoff.Permanent(c.refuse(ctx, misplacedPoisonQueue))
 		}
 
