@@ -89,7 +89,6 @@ type Router struct {
 	mu              sync.Mutex           // guards the fields below
 	registeredSpecs []handlerSpec        // the handlers that were added through this type before Run
 	handlers        map[*handler]bool    // those with an open subscription
-	holds           []hold               // see holdBackMessages
 	latePlans       []plan               // predicted, for the handlers that were added since then and wait for RunHandlers
 	deferredNames   []*handler           // those whose new names are recorded at the end of startup
 	subscribers     []message.Subscriber // closed at shutdown
@@ -194,7 +193,7 @@ func (r *Router) Run(ctx context.Context) error {
 	if !r.runOrCloseCalled.CompareAndSwap(false, true) {
 		return ErrUsed
 	}
-	defer r.finish()
+	defer close(r.done)
 
 	// Repeated log lines are summarized periodically. Flush logs the counts that are still pending.
 	defer logline.Flush(r.logger)

@@ -29,7 +29,7 @@ func (r *Router) Close() error {
 	// close it here, or a second Close would block.
 	neverRan := r.runOrCloseCalled.CompareAndSwap(false, true)
 	if neverRan {
-		r.finish()
+		close(r.done)
 		return nil
 	}
 

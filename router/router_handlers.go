@@ -199,7 +199,7 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 	}
 
 	r.registeredSpecs = append(r.registeredSpecs, spec)
-	r.holdBackMessages(&predicted)
+	predicted.holdBackMessages()
 	return outer
 }
 

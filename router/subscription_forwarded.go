@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/inprocess"
@@ -21,38 +20,11 @@ func (p *plan) acksToForwarders() bool {
 }
 
 // holdBackMessages keeps the messages of a new handler in the outbox until it has subscribed. Another router that shares
-// the channel and the outbox can start earlier, and its forwarder would publish the backlog to no one. r.mu must be held.
-func (r *Router) holdBackMessages(p *plan) {
+// the channel and the outbox can start earlier, and its forwarder would publish the backlog to no one.
+func (p *plan) holdBackMessages() {
 	if p.acksToForwarders() {
-		r.holds = append(r.holds, hold{p.spec.name, inprocess.Hold(p.spec.topic, unwrap.Layers(p.spec.subscriber()))})
+		inprocess.Hold(p.spec.name, p.spec.topic, unwrap.Layers(p.spec.subscriber()))
 	}
-}
-
-// A hold stands in for the receiver of a handler that has not subscribed yet.
-type hold struct {
-	handler  string
-	receiver *inprocess.Receiver
-}
-
-// releaseHolds ends the holds of the matching handlers.
-func (r *Router) releaseHolds(matches func(handler string) bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	r.holds = slices.DeleteFunc(r.holds, func(h hold) bool {
-		if !matches(h.handler) {
-			return false
-		}
-
-		h.receiver.Unregister()
-		return true
-	})
-}
-
-// finish marks the router as done.
-func (r *Router) finish() {
-	r.releaseHolds(func(string) bool { return true })
-	close(r.done)
 }
 
 // registerReceiver makes the forwarders wait for the handler's acks, if it has an inbox and reads a GoChannel. It must
@@ -61,7 +33,7 @@ func (s *subscription) registerReceiver() {
 	p := &s.plan
 	r := s.router
 
-	defer r.releaseHolds(func(handler string) bool { return handler == p.spec.name })
+	defer inprocess.Release(p.spec.name, p.spec.topic, unwrap.Layers(p.spec.subscriber()))
 	if !p.acksToForwarders() {
 		return
 	}

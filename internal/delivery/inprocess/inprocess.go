@@ -35,6 +35,7 @@ type Subscription struct {
 // A Receiver is a subscription for whose acks the forwarders wait. It is safe for concurrent use.
 type Receiver struct {
 	subscription Subscription
+	heldFor      *string // the handler's name, if this is only a hold; see Hold
 
 	mu       sync.Mutex
 	expected map[string][]*expectation // by message ID
@@ -43,33 +44,56 @@ type Receiver struct {
 // Register makes the forwarders wait for the acks of s, until [Receiver.Unregister] is called.
 func Register(s Subscription) *Receiver {
 	r := &Receiver{subscription: s, expected: map[string][]*expectation{}}
-
-	receivers.Lock()
-	defer receivers.Unlock()
-
-	receivers.byTopic[s.Topic] = append(receivers.byTopic[s.Topic], r)
+	add(r)
 	return r
 }
 
-// Hold makes the forwarders retain a topic's messages for a handler that has not subscribed yet, until
-// [Receiver.Unregister] is called. layers is as in [Subscription].
-func Hold(topic string, layers []message.Subscriber) *Receiver {
+// Hold makes the forwarders retain a topic's messages for a handler that has not subscribed yet. layers is as in
+// [Subscription]. The hold outlasts a failed startup, because the handler's messages must too.
+func Hold(handler, topic string, layers []message.Subscriber) {
 	takesNoMessages := make(chan struct{})
 	close(takesNoMessages)
-	return Register(Subscription{Topic: topic, Layers: layers, Stopping: takesNoMessages})
+
+	s := Subscription{Topic: topic, Layers: layers, Stopping: takesNoMessages}
+	add(&Receiver{subscription: s, heldFor: &handler})
+}
+
+// Release ends the holds for a handler that has subscribed, including those of routers that have failed to start.
+func Release(handler, topic string, layers []message.Subscriber) {
+	remove(topic, func(r *Receiver) bool {
+		return r.heldFor != nil && *r.heldFor == handler && readsAnyOf(r, layers)
+	})
 }
 
 // Unregister lets the forwarders publish to the topic without regard to r.
 func (r *Receiver) Unregister() {
+	remove(r.subscription.Topic, func(other *Receiver) bool { return other == r })
+}
+
+func add(r *Receiver) {
 	topic := r.subscription.Topic
 
 	receivers.Lock()
 	defer receivers.Unlock()
 
-	receivers.byTopic[topic] = slices.DeleteFunc(receivers.byTopic[topic], func(other *Receiver) bool { return other == r })
+	receivers.byTopic[topic] = append(receivers.byTopic[topic], r)
+}
+
+func remove(topic string, matches func(*Receiver) bool) {
+	receivers.Lock()
+	defer receivers.Unlock()
+
+	receivers.byTopic[topic] = slices.DeleteFunc(receivers.byTopic[topic], matches)
 	if len(receivers.byTopic[topic]) == 0 {
 		delete(receivers.byTopic, topic)
 	}
+}
+
+// readsAnyOf reports whether one of layers, which are subscribers or publishers, is also a layer of r's subscriber.
+func readsAnyOf[T any](r *Receiver, layers []T) bool {
+	return slices.ContainsFunc(r.subscription.Layers, func(own message.Subscriber) bool {
+		return slices.ContainsFunc(layers, func(layer T) bool { return introspect.Identical(layer, own) })
+	})
 }
 
 // Received must be called for each message from the channel, before the handler can change it. r may be nil.
@@ -119,16 +143,12 @@ type Audience struct {
 // AudienceOf returns the current audience of a topic. publisher holds the publisher's wrappers and the publisher
 // itself, outermost first.
 func AudienceOf(publisher []message.Publisher, topic string) Audience {
-	isPublisher := func(subscriber message.Subscriber) bool {
-		return slices.ContainsFunc(publisher, func(p message.Publisher) bool { return introspect.Identical(p, subscriber) })
-	}
-
 	receivers.RLock()
 	defer receivers.RUnlock()
 
 	a := Audience{wrappedPublisher: len(publisher) > 1}
 	for _, r := range receivers.byTopic[topic] {
-		if slices.ContainsFunc(r.subscription.Layers, isPublisher) {
+		if readsAnyOf(r, publisher) {
 			a.receivers = append(a.receivers, r)
 		}
 	}

@@ -136,22 +136,30 @@ func TestC5_BacklogWaitsForAnotherRoutersHandler(t *testing.T) {
 		s.commit("orders", "order")
 		s.commit("mails", "mail")
 
-		var later *router.Router
+		var newBilling func(router.SubscriberConfig) *router.Router
+		var misconfigured *router.Router
 		handled := &fake.Publisher{}
 		s.runMonolith(gochannel.Config{}, func(r *router.Router, channel *gochannel.GoChannel) {
 			r.AddConsumerHandler("mail", "mails", channel, recording(handled))
 
-			var err error
-			later, err = router.New(s.config, s.log)
-			require.NoError(t, err)
-			later.AddConsumerHandler("billing", "orders", channel, recording(handled))
+			newBilling = func(cfg router.SubscriberConfig) *router.Router {
+				billing, err := router.New(s.config, s.log)
+				require.NoError(t, err)
+				billing.AddConsumerHandler("billing", "orders", router.Configure(channel, cfg), recording(handled))
+				return billing
+			}
+			misconfigured = newBilling(router.SubscriberConfig{Lease: time.Minute})
 		})
-		testutil.Eventually(t, "the first router's message", func() bool { return handled.Count() == 1 })
+		require.ErrorContains(t, misconfigured.Run(t.Context()), "Lease")
 
-		defer testutil.Run(t, later)()
+		s.commit("orders", "second order")
+		s.commit("mails", "second mail")
+		testutil.Eventually(t, "the first router's messages", func() bool { return handled.Count() == 2 })
+
+		defer testutil.Run(t, newBilling(router.SubscriberConfig{}))()
 		s.awaitEmptyOutbox()
 
-		require.Equal(t, []string{"mail", "order"}, sortedIDs(handled))
+		require.Equal(t, []string{"mail", "order", "second mail", "second order"}, sortedIDs(handled))
 	}, "sqlite", "postgres")
 }
 
