@@ -106,6 +106,11 @@ func (f *DeadFilter) setDefaultsAndValidate() error {
 	return errors.Join(errs...)
 }
 
+// listArgs returns the arguments of the statement list_dead.
+func (f *DeadFilter) listArgs(payload bool) []any {
+	return []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant}
+}
+
 // includedRisks returns the risks for which ReplayAllDead does not skip a message.
 func (f *DeadFilter) includedRisks() (included []msgstate.Risk) {
 	if f.IncludeCompensated {
@@ -160,10 +165,25 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 		return nil, err
 	}
 
-	list := func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
+	return listDeadInGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
 		return s.operator.listDead(ctx, f, withoutPayload)
+	})
+}
+
+// ListDeadWithoutOutcomes is like [Store.ListDead], but sets neither Compensated nor Succeeded, which saves a statement.
+// The console's search uses it, because it needs those fields only for its matches.
+func (s sqlProtocol) ListDeadWithoutOutcomes(ctx context.Context, filter DeadFilter) ([]DeadRow, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
 	}
 
+	return listDeadInGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
+		return sqlrun.AllInNewTx(ctx, s.operator.db, "list_dead", f.listArgs(withoutPayload), scanDead, uow.ReadOnly())
+	})
+}
+
+// listDeadInGroup returns the page of list that matches filter.
+func listDeadInGroup(ctx context.Context, filter DeadFilter, list func(context.Context, DeadFilter) ([]DeadRow, error)) ([]DeadRow, error) {
 	// SQL cannot evaluate the pattern in filter.Group, so listInGroup matches the listed rows' errors against it. It
 	// also validates the filter.
 	rows, err := listInGroup(ctx, filter, list, func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
@@ -191,10 +211,9 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 // listDead returns one page of dead messages, with their payloads if payload is set. The caller must have set the
 // filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
-	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant}
 	err = s.db.InReadTx(ctx, func(ctx context.Context) (err error) {
 		var letters []storeapi.DeadLetter
-		found, err = sqlrun.All(ctx, s.db, "list_dead", args, func(scan sqlrun.Scan) (DeadRow, error) {
+		found, err = sqlrun.All(ctx, s.db, "list_dead", f.listArgs(payload), func(scan sqlrun.Scan) (DeadRow, error) {
 			row, letter, err := scanDeadLetter(scan)
 			letters = append(letters, letter)
 			return row, err

@@ -89,7 +89,8 @@ const markMatchesTimeout = 2 * time.Second
 
 // mark adds the facts to rows that the action's rules depend on, and that the lists omit.
 func (o Order) mark(ctx context.Context, rows []Row) error {
-	if o.Action != Replay && o.Action != Cancel {
+	lacksOutcomes := o.Action == Discard && o.Search.hasLimits()
+	if o.Action != Replay && o.Action != Cancel && !lacksOutcomes {
 		return nil
 	}
 

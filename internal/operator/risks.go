@@ -23,7 +23,7 @@ func (b *Box) markOutcomes(ctx context.Context, rows []Row) error {
 	var dead []*Row
 	var letters []storeapi.DeadLetter
 	for i, r := range rows {
-		if r.isDeadInInbox() && !r.Displaced && !r.listedAsDead {
+		if r.isDeadInInbox() && !r.Displaced && !r.hasOutcome {
 			dead = append(dead, &rows[i])
 			letters = append(letters, storeapi.DeadLetter{Consumer: r.Queue, RowID: r.MessageID, Metadata: r.metadata})
 		}

@@ -32,7 +32,7 @@ type Row struct {
 
 	onlyClaimed      bool   // a process has claimed the inbox message, but has not recorded the start of its delivery
 	metadata         string // the column of that name; only [Box.Read] sets it
-	listedAsDead     bool   // Store.ListDead returned the row, so Compensated and Succeeded are set
+	hasOutcome       bool   // the list has set Compensated and Succeeded
 	listedAsWaiting  bool   // Store.ListWaiting returned the row, so Queue lacks the suffix of a retry queue
 	hasStoredError   bool   // the row has an error, even if LastError is empty
 	hasFailureRecord bool   // the stored message also has a row in the table of failed deliveries

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -204,12 +206,26 @@ func (n *numberScan) keepInState(ctx context.Context, f Filter, rows []Row) ([]R
 	return rows, nil
 }
 
+// plainDeadLister is a part of the SQL inbox's protocol. Package storeapi cannot name its types.
+type plainDeadLister interface {
+	ListDeadWithoutOutcomes(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+}
+
 // deadInInbox reads one page of the inbox's dead messages that match f.
 func (n *numberScan) deadInInbox(ctx context.Context, f Filter, rows int) ([]Row, error) {
 	storeFilter := f.forInboxStore()
 	storeFilter.After = f.After.Seq
 	storeFilter.Limit = rows
-	page, err := n.order.Box.inbox.ListDead(ctx, storeFilter)
+
+	// A search removes most rows, so [Order.mark] reads the outcomes of the rest.
+	store := n.order.Box.inbox
+	readsOutcomes := !n.order.Search.hasLimits()
+	list := store.ListDead
+	if !readsOutcomes {
+		list = storeapi.InboxOf(store).(plainDeadLister).ListDeadWithoutOutcomes
+	}
+
+	page, err := list(ctx, storeFilter)
 	if err != nil {
 		return nil, err
 	}
@@ -224,7 +240,7 @@ func (n *numberScan) deadInInbox(ctx context.Context, f Filter, rows int) ([]Row
 			LastError: r.LastError,
 			At:        r.DiedAt,
 		})
-		dead.listedAsDead = true
+		dead.hasOutcome = readsOutcomes
 		dead.Compensated = r.Compensated
 		dead.Succeeded = r.Succeeded
 		found = append(found, dead)

@@ -60,7 +60,7 @@ var signatures = map[string]signature{
 	"outbox.renew":            {params: "leases duration", columns: 1},
 
 	"purge.copies":       {columns: 3},
-	"purge.delete_inbox": {params: "cutoff limit cursor", columns: 7},
+	"purge.delete_inbox": {params: "cutoff limit cursor", columns: 9},
 
 	"retry.behind":        {params: "queue id topic payload metadata tenant key orderingKey digest"},
 	"retry.find_stored":   {params: "queue consumer orderingKeys ids", columns: 2},
