@@ -58,7 +58,10 @@ func TestF7_DeliveryThatAChainHoldsSpendsNoAttempt(t *testing.T) {
 	handler := pipeline.Wrap(withoutOutput(mustNotRun(t)), asChain(t, b))
 
 	result := make(chan error, 1)
-	go func() { result <- call(t, handler, "m") }()
+	go func() {
+		_, err := handler(message.NewMessageWithContext(t.Context(), "m", nil))
+		result <- err
+	}()
 	b.awaitFailedCheck(t, "outbox_messages")
 	close(closing)
 

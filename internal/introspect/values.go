@@ -1,6 +1,9 @@
 package introspect
 
-import "reflect"
+import (
+	"reflect"
+	"unsafe"
+)
 
 // These helpers inspect values of any type. They are here because the linter allows package reflect only in this
 // package.
@@ -18,6 +21,11 @@ func Comparable(v any) bool { return reflect.ValueOf(v).Comparable() }
 
 // SameType reports whether a and b have the same dynamic type, which can be unnamed.
 func SameType(a, b any) bool { return reflect.TypeOf(a) == reflect.TypeOf(b) }
+
+// SameMemory reports whether two strings share their bytes, so that one is a copy of the other and not merely equal.
+func SameMemory(a, b string) bool {
+	return len(a) == len(b) && unsafe.StringData(a) == unsafe.StringData(b)
+}
 
 // Address returns the pointer in v, or nil if v is not a pointer. Package uow uses it to identify a driver's
 // connection or transaction, whose type it does not know. The result is not really a *byte, so it must not be

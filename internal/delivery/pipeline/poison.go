@@ -2,12 +2,12 @@ package pipeline
 
 import (
 	"strings"
-	"unsafe"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // sentToPoisonQueue reports whether Watermill's poison queue has published msg during its delivery. The poison queue
@@ -33,7 +33,7 @@ func markReason(msg *message.Message) markedReason {
 // wasReplacedIn reports whether msg has got a reason since [markReason].
 func (r markedReason) wasReplacedIn(msg *message.Message) bool {
 	current := msg.Metadata[wm.ReasonForPoisonedKey]
-	return current != "" && unsafe.StringData(current) != unsafe.StringData(string(r))
+	return current != "" && !introspect.SameMemory(current, string(r))
 }
 
 // Poisoned reports whether Watermill's poison queue has taken msg after a run has failed with cause.

@@ -107,7 +107,7 @@ func (s *site) replayPayments(ctx context.Context) error {
 	query := `SELECT o.seq, p.id FROM inbox_stored AS o JOIN payments AS p ON p.id = o.message_id AND p.consumer = o.consumer
 		WHERE o.state = 'dead' AND NOT ` + hasEvent(replayed) + ` LIMIT 200`
 
-	err := each(ctx, s.db, query, nil, func(scan func(...any) error) error {
+	err := each(ctx, s.db, query, func(scan func(...any) error) error {
 		var seq int64
 		var id string
 		if err := scan(&seq, &id); err != nil {

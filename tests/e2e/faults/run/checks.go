@@ -86,7 +86,7 @@ func violations(ctx context.Context, db *sql.DB, checks []check, drained bool) (
 			continue
 		}
 
-		err := each(ctx, db, c.query+` LIMIT 20`, nil, func(scan func(...any) error) error {
+		err := each(ctx, db, c.query+` LIMIT 20`, func(scan func(...any) error) error {
 			v := violation{what: c.violation}
 			defer func() { found = append(found, v) }()
 			return scan(&v.consumer, &v.id, &v.details)
@@ -100,8 +100,8 @@ func violations(ctx context.Context, db *sql.DB, checks []check, drained bool) (
 }
 
 // each calls row for every row of a query.
-func each(ctx context.Context, db *sql.DB, query string, args []any, row func(scan func(...any) error) error) error {
-	rows, err := db.QueryContext(ctx, query, args...)
+func each(ctx context.Context, db *sql.DB, query string, row func(scan func(...any) error) error) error {
+	rows, err := db.QueryContext(ctx, query)
 	if err != nil {
 		return err
 	}

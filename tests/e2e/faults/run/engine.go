@@ -112,7 +112,7 @@ var engines = map[string]engine{
 		},
 		endSessions: func(ctx context.Context, s *site, name string) error {
 			var ids []string
-			err := each(context.WithoutCancel(ctx), s.db, `SELECT id FROM information_schema.processlist WHERE user = '`+name+`'`, nil, func(scan func(...any) error) error {
+			err := each(context.WithoutCancel(ctx), s.db, `SELECT id FROM information_schema.processlist WHERE user = '`+name+`'`, func(scan func(...any) error) error {
 				var id string
 				defer func() { ids = append(ids, id) }()
 				return scan(&id)

@@ -21,7 +21,7 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 	err := each(ctx, db, `
 		SELECT at, process, 'COMMITTED', '', id FROM orders WHERE id IN `+list(ids)+` UNION ALL
 		SELECT at, '-', upper(event), '', id FROM payment_events WHERE id IN `+list(ids)+` AND event <> '`+charged+`' UNION ALL
-		SELECT at, process, 'EFFECT', consumer, id FROM effects WHERE id IN `+list(ids)+` AND consumer <> '`+observer+`'`, nil,
+		SELECT at, process, 'EFFECT', consumer, id FROM effects WHERE id IN `+list(ids)+` AND consumer <> '`+observer+`'`,
 		func(scan func(...any) error) error {
 			var e event
 			defer func() { stories[e.id] = append(stories[e.id], e) }()
