@@ -12,7 +12,7 @@
 //	go run ./tests/internal/compat/fill/*.go -backlog 'USER@tcp(HOST:PORT)/DATABASE' > mariadb.sql   # needs mariadb-dump
 //
 // The fills -controls, -identities and -rewrites use middlewares that change IDs, so they run only up to release H
-// of tests/compat/README.md. The fill -payments stores successes in failure counts, so it runs only at 50cc8f51.
+// of tests/compat/README.md. The fill -payments stores successes in failure counts, so it runs only before migration 14.
 //
 // The fills read the tables, so they depend on the schema. To regenerate an existing dump, take tests/internal/compat
 // from the commit that added the dump, and copy it into a checkout of the dump's release. Delete the files in fill
