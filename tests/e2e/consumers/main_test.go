@@ -95,11 +95,12 @@ func (p program) with(config router.Config) program {
 
 // A process is a router that has been created from a program.
 type process struct {
-	path    string
-	router  *router.Router
-	log     *testlog.Logger
-	queues  []*fake.Queue
-	running *testutil.RunningRouter
+	path     string
+	router   *router.Router
+	log      *testlog.Logger
+	queues   []*fake.Queue
+	running  *testutil.RunningRouter // nil if the startup has failed
+	startErr error
 }
 
 func (d database) newProcess(t *testing.T, p program) *process {
@@ -141,18 +142,24 @@ func (p *process) start(t *testing.T) {
 	t.Helper()
 
 	ctx := testhook.With(context.WithoutCancel(t.Context()), testhook.Program(p.path))
-	running, err := testutil.Start(ctx, p.router)
-	require.NoError(t, err)
-
-	p.running = running
+	p.running, p.startErr = testutil.Start(ctx, p.router)
 	t.Cleanup(func() { _ = p.stop() })
 }
 
-func (p *process) stop() error { return p.running.Close() }
+func (p *process) stop() error {
+	if p.startErr != nil {
+		return p.startErr
+	}
+	return p.running.Close()
+}
 
 // handleOneEach gives every handler a new message, and waits until all are acked or the router has ended.
 func (p *process) handleOneEach(t *testing.T) {
 	t.Helper()
+
+	if p.startErr != nil {
+		return
+	}
 
 	for _, queue := range p.queues {
 		before := queue.Acks()
