@@ -3,6 +3,7 @@ package router_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,11 +102,10 @@ func TestC5_DefaultDelayOfTheHandlersPublisher(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
 				b := newBench(t)
-				calls := 0
+				var calls atomic.Int32
 				publisher, err := delay.NewPublisher(b.broker, delay.PublisherConfig{
 					DefaultDelayGenerator: func(p delay.DefaultDelayGeneratorParams) (delay.Delay, error) {
-						calls++
-						if calls == 1 || p.Topic != "out" { // the failed delivery is retried
+						if calls.Add(1) == 1 || p.Topic != "out" { // the failed delivery is retried
 							return delay.Delay{}, errPlanned
 						}
 						return delay.For(5 * time.Hour), nil
