@@ -61,7 +61,8 @@ func testRoundTrip(t *testing.T, db *database, newSchema []string) {
 	current.do("cli", "migrate", "up")
 	contents := db.contents()
 	assertSameLines(t, newSchema, db.schema(), "the schema after up")
-	assertSameLines(t, facts, readFacts(t, newRelease, db), "the facts after up")
+	newFacts := readFacts(t, newRelease, db)
+	assertSameLines(t, facts, withoutCompensation(newFacts), "the facts after up")
 
 	current.do("cli", "migrate", "down", "--to", fmt.Sprint(oldMigration), "--yes")
 	assertSameLines(t, oldSchema, db.schema(), "the schema after down")
@@ -70,7 +71,14 @@ func testRoundTrip(t *testing.T, db *database, newSchema []string) {
 	current.do("cli", "migrate", "up")
 	assertSameLines(t, contents, db.contents(), "the rows after down and up")
 	assertSameLines(t, newSchema, db.schema(), "the schema after down and up")
-	assertSameLines(t, facts, readFacts(t, newRelease, db), "the facts after down and up")
+	assertSameLines(t, newFacts, readFacts(t, newRelease, db), "the facts after down and up")
+}
+
+// withoutCompensation omits whether a dead letter was compensated, which the old release did not report.
+func withoutCompensation(facts []string) []string {
+	return slices.DeleteFunc(slices.Clone(facts), func(fact string) bool {
+		return strings.HasSuffix(strings.ToLower(fact), "/compensated = true")
+	})
 }
 
 // dumpsOf returns the engine's dumps of schema version 1, relative to dumpDir. Unless WATERMILL_INBOX_FULL is set, it
