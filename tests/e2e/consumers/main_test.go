@@ -181,6 +181,7 @@ func (d database) start(t *testing.T, p program) *process {
 
 	started := d.newProcess(t, p)
 	started.start(t)
+	require.NoError(t, started.startErr)
 	return started
 }
 
@@ -188,7 +189,8 @@ func (d database) start(t *testing.T, p program) *process {
 func (d database) run(t *testing.T, p program) error {
 	t.Helper()
 
-	started := d.start(t, p)
+	started := d.newProcess(t, p)
+	started.start(t)
 	started.handleOneEach(t)
 	return started.stop()
 }
