@@ -35,6 +35,7 @@ func OnComplete(ctx context.Context, fn func(ctx context.Context) error) error {
 	if isLeased && !sqlrun.InTransaction(ctx, work) {
 		if run.AddCompletion(fn) {
 			txmark.NoteEffect(ctx)
+			run.Output.Note()
 			return nil
 		}
 		return rejectCompletion(ctx)

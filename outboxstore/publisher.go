@@ -278,6 +278,7 @@ func (p publisher) write(to destination, group []Envelope) error {
 		// A middleware tracks whether the handler has had any effect, by observing its use of the database. Buffering
 		// does not use the database, so it must be reported explicitly.
 		txmark.NoteEffect(ctx)
+		delivery.HandlingIn(ctx).Output.Note()
 		err = to.collector.add(group, siteOfCaller(p.store.UnitOfWork()))
 	case to.conn != nil && !lostcontext.FollowsDryRunWrites(ctx, p.store.UnitOfWork()):
 		err = appendLoggingSkipped(groupContext(group[0]), p.store, group, siteOfCaller(p.store.UnitOfWork()))

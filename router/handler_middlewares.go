@@ -24,5 +24,5 @@ func (r *Router) hasDeduplicator(p *plan) bool {
 
 // placement returns the settings of the check for middlewares inside the handler's transaction.
 func (h *handler) placement() *pipeline.Placement {
-	return &pipeline.Placement{Logger: h.logger, HasInbox: h.plan.hasInbox}
+	return &pipeline.Placement{Logger: h.logger, HasInbox: h.plan.hasInbox, IsLeased: h.plan.mode == execLeased}
 }

@@ -2,14 +2,17 @@ package router_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -102,6 +105,57 @@ func TestA28_RetryInsideTheTransactionFailsTheHandler(t *testing.T) {
 			b.publish(t, "in", "m")
 
 			testutil.Receive(t, "the commit", committed)
+		})
+	}
+}
+
+func TestA28_RetryAroundTheOutputOfALeasedHandlerFailsIt(t *testing.T) {
+	const event = "middleware_inside_transaction"
+
+	for name, output := range map[string]func(*bench, context.Context) error{
+		"Publish": func(b *bench, ctx context.Context) error {
+			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, watermill.NewUUID(), nil))
+		},
+		"OnComplete": func(_ *bench, ctx context.Context) error {
+			return middleware.OnComplete(ctx, func(context.Context) error { return nil })
+		},
+	} {
+		// start runs a handler whose first try fails after its output.
+		start := func(t *testing.T, accepted ...string) (*bench, *atomic.Int32) {
+			b := newBench(t, func(cfg *router.Config) { cfg.Retry.MaxAttempts = 1 })
+			tries := new(atomic.Int32)
+			handle := func(msg *message.Message) ([]*message.Message, error) {
+				err := output(b, msg.Context())
+				if tries.Add(1) == 1 {
+					return nil, errPlanned
+				}
+				return nil, err
+			}
+
+			subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: router.Leased, AcceptWarnings: accepted})
+			b.AddHandler("h", "in", subscriber, "out", nil, wm.Retry{MaxRetries: 1}.Middleware(handle))
+			testutil.Run(t, b)
+
+			b.publish(t, "in", "first")
+			return b, tries
+		}
+
+		t.Run(name, func(t *testing.T) {
+			b, tries := start(t)
+
+			dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
+			require.Contains(t, dead.LastError, event)
+			require.Contains(t, dead.LastError, "success could not be recorded")
+
+			b.publish(t, "in", "second")
+			testutil.Eventually(t, "the second dead letter", func() bool { return len(b.listDead(t)) == 2 })
+			require.EqualValues(t, 2, tries.Load(), "the second message does not reach the handler")
+		})
+
+		t.Run(name+" that accepts it", func(t *testing.T) {
+			b, _ := start(t, event)
+
+			testutil.Eventually(t, "the commit", func() bool { return b.handled(t, "h", "first") })
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 )
 
 // Mode is the way in which a handler runs.
@@ -31,6 +32,8 @@ type Handling struct {
 	// Work is the *uow.UnitOfWork of a leased handler, and nil in the other modes. throttle.Intake defers its write to
 	// the transaction that finishes the message only if its store uses the same unit of work.
 	Work any
+	// Output reports the calls with which a leased handler adds to the transaction that finishes its message.
+	Output txmark.Uses
 
 	mu              sync.Mutex
 	ended           bool                          // see End

@@ -12,6 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
@@ -20,14 +21,15 @@ import (
 // library sees only that success, and commits the failed run. This file fails such a handler.
 //
 // Those middlewares wrap the handler's function, or follow a middleware.Chain, so they are in no list that the library
-// can read. They are on the call stack, however, when the handler uses its transaction.
+// can read. They are on the call stack, however, when the handler uses its transaction. A leased handler uses it by
+// publishing or calling OnComplete, because the output of all its tries would commit together.
 
 // Effect: Startup does not fail, because only a running handler shows the middleware. Every run of that handler then
 // fails, and its messages become dead without the dead hook.
 var logMiddlewareInTransaction = logline.Risk{
 	Event:   "middleware_inside_transaction",
 	Message: "WARNING: a middleware can commit failed runs",
-	Detail:  "Watermill's Retry or PoisonQueue runs inside the handler's transaction. Retry commits the writes of the failed runs too. PoisonQueue commits a failed run's writes, and the inbox then skips the requeued message.",
+	Detail:  "Watermill's Retry or PoisonQueue runs inside the handler's transaction. Retry commits the writes of the failed runs too, or the output of a leased handler's failed runs. PoisonQueue commits a failed run's writes, and the inbox then skips the requeued message.",
 	Remedy:  "Remove the middleware, because the library retries messages and stores dead letters. Or move it out of the transaction: to the router's AddMiddleware, or with middleware.Chain, to ChainConfig.Application. Then replay the dead messages.",
 }
 
@@ -71,16 +73,22 @@ var (
 type Placement struct {
 	Logger   watermill.LoggerAdapter // its policy decides which middlewares are accepted
 	HasInbox bool
+	IsLeased bool
 }
 
 // NewCheck returns the check for one handler.
 func (p *Placement) NewCheck() *PlacementCheck {
-	c := &PlacementCheck{logger: p.Logger}
+	c := &PlacementCheck{logger: p.Logger, isLeased: p.IsLeased}
 	c.onUse = c.inspectStack
 
 	if logMiddlewareInTransaction.Rejected(p.Logger) {
-		c.rejected = append(c.rejected, misplacedRetry, misplacedPoisonQueue)
+		c.rejected = append(c.rejected, misplacedRetry)
 		c.rejectsPoisoning = p.HasInbox
+
+		// A leased handler always has an inbox, and its output has not been written when the poisoning is noticed.
+		if !p.IsLeased {
+			c.rejected = append(c.rejected, misplacedPoisonQueue)
+		}
 	}
 	if p.HasInbox && LogDeduplicator.Rejected(p.Logger) {
 		c.rejected = append(c.rejected, misplacedDeduplicator)
@@ -132,6 +140,7 @@ func (p *Placement) wrap(handler message.HandlerFunc) message.HandlerFunc {
 // a run has used the transaction and succeeded, so later messages pay nothing.
 type PlacementCheck struct {
 	logger           watermill.LoggerAdapter
+	isLeased         bool
 	rejected         []*misplaced
 	rejectsPoisoning bool   // see [Placement.wrap]
 	onUse            func() // inspectStack, which would otherwise be allocated for each run
@@ -152,7 +161,7 @@ func (c *PlacementCheck) Run(ctx context.Context, handle func() error) (err erro
 		return c.refuse(ctx, m)
 	}
 
-	uses := txmark.UsesOf(ctx)
+	uses := c.usesIn(ctx)
 	if uses == nil || c.hadCleanRun.Load() {
 		return handle()
 	}
@@ -172,7 +181,20 @@ func (c *PlacementCheck) Run(ctx context.Context, handle func() error) (err erro
 
 	introspect.CallInRun(func() { err = handle() })
 	succeeded = err == nil
+
+	// No rollback undoes the work of a leased handler, so its success must be stored even if the run is refused.
+	if succeeded && c.isLeased && c.found.Load() != nil {
+		delivery.FromContext(ctx).RecordReturnedNil()
+	}
 	return err
+}
+
+// usesIn returns the uses of the transaction in which the run of ctx commits, or nil if it has none.
+func (c *PlacementCheck) usesIn(ctx context.Context) *txmark.Uses {
+	if c.isLeased {
+		return &delivery.HandlingIn(ctx).Output
+	}
+	return txmark.UsesOf(ctx)
 }
 
 // runMessage is [PlacementCheck.Run] for a handler of single messages.

@@ -116,6 +116,19 @@ var middlewareScenarios = []scenario{
 		want:    once(outcome{runs: "a a a", seen: "a dead"}),
 	},
 	{
+		name:    "A28 B14 Retry around the output of a leased handler",
+		needs:   noTransaction,
+		handler: []action{inRetry(complete(writeResult("a")))},
+		then:    seeResults,
+		want:    succeededAndDead.but(outcome{seen: "results []"}),
+	},
+	{
+		name:    "A28 Retry around a leased handler without output",
+		needs:   noTransaction,
+		handler: []action{inRetry(succeed)},
+		want:    once(outcome{runs: "a"}),
+	},
+	{
 		name:    "A28 B14 poison queue around a leased handler",
 		needs:   noTransaction,
 		handler: []action{failInsidePoisonQueue},
@@ -145,6 +158,18 @@ func writeInside(wrap message.HandlerMiddleware) action {
 		_, err := wrap(func(msg *message.Message) ([]*message.Message, error) {
 			defer func() { result = nil }()
 			return nil, errors.Join(c.write(msg.Context(), "effect", idOf(msg)), result)
+		})(c.msg)
+		return err
+	}
+}
+
+// inRetry returns an action that runs act twice inside Watermill's Retry, because its first try fails afterward.
+func inRetry(act action) action {
+	return func(c *call) error {
+		result := errUnavailable
+		_, err := builtin.Retry{MaxRetries: 1}.Middleware(func(*message.Message) ([]*message.Message, error) {
+			defer func() { result = nil }()
+			return nil, errors.Join(act(c), result)
 		})(c.msg)
 		return err
 	}
