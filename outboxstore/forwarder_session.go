@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
@@ -57,6 +58,7 @@ func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 		Grouper:     s,
 		Watcher:     s,
 		Peers:       s,
+		IsIdle:      backend.Of(f.outbox.UnitOfWork()).IsIdle,
 
 		Owner:      cfg.Owner,
 		Topics:     cfg.Topics.filter(),

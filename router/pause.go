@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
@@ -69,6 +70,12 @@ func (r *Router) removeEndedPauses(ctx context.Context) error {
 // refreshPauses refreshes the cache of pauses, with a query that also checks the schema version. A router without a
 // SQL inbox may have no forwarder either, so it reads the outbox's pauses only for that check.
 func (r *Router) refreshPauses(ctx context.Context) (err error) {
+	// No other process can pause a consumer of a test's private database, or migrate its tables.
+	hasNoPauses := r.store.pauses == nil || r.store.pauses.Last().IsStillEmpty()
+	if work := r.cfg.UnitOfWork; hasNoPauses && work != nil && backend.Of(work).IsPrivate() {
+		return nil
+	}
+
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), startupQueryTimeout)
 	defer cancel()
 

@@ -40,7 +40,8 @@ func (a internalAPI) Warnings(ctx context.Context) (found []health.Warning, err 
 		}
 	}
 
-	if a.work.warningsQuery == "" {
+	// A private database is deleted after its test, so it need not be durable.
+	if a.work.warningsQuery == "" || a.IsPrivate() {
 		return general, nil
 	}
 

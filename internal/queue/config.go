@@ -24,6 +24,7 @@ type Config struct {
 	Watcher    Watcher
 	Peers      Peers
 	Gate       storage.Gate // applies the limits of a throttled consumer, by deciding when and what to claim
+	IsIdle     func() bool  // reports that no row is due, so that a poll can be skipped
 
 	Owner      string              // see [NewOwner]
 	Topics     storage.TopicFilter // the topics that the source can return

@@ -82,26 +82,32 @@ func (r *run) pollInterval(idleClaims int) time.Duration {
 	return timeutil.Jittered(shortest, r.cfg.Poll, idleClaims)
 }
 
-// awaitRows waits until new rows may be due, for at most d. If it receives the store's wake signal, it also wakes the
+// awaitRows waits until new rows may be due, for at most d unless the source is idle. If it receives the store's wake signal, it also wakes the
 // peers, which cannot receive the same signal.
 //
 // announced is true if the store's signal or e.claimNow has ended the wait. It is false if d has passed, an ordering
 // key was unblocked, or ctx was canceled. There may then be no row, so the next claim can begin with a cheap check.
 func (e *Engine) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
-	select {
-	case <-e.cfg.Source.Wake():
-		if e.cfg.Peers != nil {
-			e.cfg.Peers.WakePeers()
+	for {
+		select {
+		case <-e.cfg.Source.Wake():
+			if e.cfg.Peers != nil {
+				e.cfg.Peers.WakePeers()
+			}
+			return true
+		case <-e.claimNow:
+			return true
+		case <-e.rowsUnblocked:
+		case <-time.After(d):
+			if e.cfg.IsIdle != nil && e.cfg.IsIdle() {
+				d = e.cfg.Poll
+				continue
+			}
+		case <-ctx.Done():
 		}
-		return true
-	case <-e.claimNow:
-		return true
-	case <-e.rowsUnblocked:
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 
-	return false
+		return false
+	}
 }
 
 // ClaimNow makes the engine claim without waiting for its next poll, or for the end of a wait that

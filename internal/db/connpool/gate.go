@@ -32,6 +32,8 @@ type Gate struct {
 	// DryRun is set instead of Ambient if that database has the option uow.DryRun, with which its calls run on the
 	// pool and not in the handler's transaction.
 	DryRun atomic.Bool
+	// Private is set if the pool is that of a test's private database.
+	Private atomic.Pointer[Private]
 
 	loggedCallSites sync.Map     // the call sites that have been logged; see MarkFirstAt
 	poolStats       func() Stats // the statistics of the pool, without the abandoned connections

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -55,7 +56,7 @@ type Reporter struct {
 
 // Start writes the first heartbeat, and then renews it in the background until stop is called. ctx applies only to the
 // first write. If that fails, it is retried in the background, because a process must be able to start while its
-// database is read-only. Start does nothing for the unit of work of the stores in memory.
+// database is read-only. Start does nothing on a test's private database, which no other process can read.
 //
 // stop waits only briefly for the database. It leaves a heartbeat that lists work to expire, so that a quick restart does
 // not look like an outage, and deletes any other.
@@ -67,7 +68,7 @@ func (r Reporter) Start(ctx context.Context) (stop func()) {
 	}
 	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
 
-	if w.table.db.Empty() {
+	if w.table.db.Empty() || backend.Of(r.Work).IsPrivate() {
 		return func() {}
 	}
 

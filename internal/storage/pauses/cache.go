@@ -62,6 +62,9 @@ func (s *Snapshot) Fresh() bool {
 // otherwise wait for another query.
 func (s *Snapshot) Usable() bool { return s.Fresh() || time.Now().Before(s.graceUntil) }
 
+// IsStillEmpty reports whether s lists no pause, and this process has changed none since.
+func (s *Snapshot) IsStillEmpty() bool { return len(s.Names) == 0 && s.generation == generation.Load() }
+
 // NewCache returns an empty cache of the pauses in source.
 func NewCache(source Source) *Cache {
 	c := &Cache{source: source, querySemaphore: make(chan struct{}, 1)}
