@@ -13,7 +13,6 @@ import (
 	"github.com/pressly/goose/v3/database"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
 	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/catalog"
 )
@@ -103,30 +102,12 @@ func (c *conversion) isRecorded(state conversionState) bool {
 }
 
 // run converts the tables, unless another process has done so. On PostgreSQL, the caller holds the migration lock.
-func (c *conversion) run(ctx context.Context) (err error) {
-	conn, err := c.db.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
-
-	if c.d.Name == dialect.SQLite.Name && !sqlitetemp.HasDirectory() {
-		if err := sqlitetemp.UseMemory(ctx, conn); err != nil {
-			return err
-		}
-	}
-
-	if isBuiltInMySQL(c.d) {
-		l := mysqlMigrationLock{Names: c.d.Names(), db: c.db}
-		if err := l.SessionLock(ctx, conn); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
-	}
-
-	attempt := func() error { return c.attempt(ctx, conn) }
-	blockers := func() string { return describeBlockers(ctx, conn, c.d) }
-	return retryIfLocked(ctx, c.d, c.progress, attempt, blockers)
+func (c *conversion) run(ctx context.Context) error {
+	return withMigrationConn(ctx, c.db, c.d, func(conn *sql.Conn) error {
+		attempt := func() error { return c.attempt(ctx, conn) }
+		blockers := func() string { return describeBlockers(ctx, conn, c.d) }
+		return retryIfLocked(ctx, c.d, c.progress, attempt, blockers)
+	})
 }
 
 // attempt runs the migration's section if the tables need it, and updates the history.
@@ -159,6 +140,7 @@ func (c *conversion) attempt(ctx context.Context, conn *sql.Conn) error {
 
 	if c.d.Name == dialect.SQLite.Name {
 		_ = restoreSession(ctx, conn, `PRAGMA writable_schema = RESET`) // a rollback does not undo the pragma
+		err = explainDefensiveMode(err)
 	}
 
 	// Another process may have won the race. SQLite has no migration lock, and PostgreSQL's expires if the pool has no
@@ -279,7 +261,12 @@ func (c *conversion) execute(ctx context.Context, q querier, statements []string
 			c.progress(fmt.Sprintf("Migration %d, statement %d of %d: %s", conversionMigration, i+1, len(statements), change[1]))
 		}
 
-		if _, err := q.ExecContext(ctx, statement); err != nil {
+		steps := []string{statement}
+		if c.d.Name == dialect.SQLite.Name && !c.reverts() {
+			steps = ignoringBrokenViews(statement)
+		}
+
+		if err := execAll(ctx, q, steps); err != nil {
 			return fmt.Errorf("migration %d, statement %d of %d: %w", conversionMigration, i+1, len(statements), err)
 		}
 
@@ -323,9 +310,8 @@ func (c *conversion) record(ctx context.Context, tx *sql.Tx) error {
 	return history.Insert(ctx, tx, database.InsertRequest{Version: conversionMigration})
 }
 
-// statements returns the statements of the section to run, with the configured table names. It splits them as goose
-// does: at a semicolon that ends a line, except between the annotations StatementBegin and StatementEnd.
-func (c *conversion) statements() (statements []string, err error) {
+// statements returns the statements of the section to run, with the configured table names.
+func (c *conversion) statements() ([]string, error) {
 	text, err := fs.ReadFile(c.d.Migrations, conversionFile)
 	if err != nil {
 		return nil, err
@@ -336,9 +322,15 @@ func (c *conversion) statements() (statements []string, err error) {
 		section = down
 	}
 
+	return splitStatements(section), nil
+}
+
+// splitStatements splits a script as goose does: at a semicolon that ends a line, except between the annotations
+// StatementBegin and StatementEnd. It omits the lines that are comments.
+func splitStatements(script string) (statements []string) {
 	var statement strings.Builder
 	inBlock := false
-	for line := range strings.Lines(section) {
+	for line := range strings.Lines(script) {
 		trimmed := strings.TrimSpace(line)
 
 		switch {
@@ -357,7 +349,7 @@ func (c *conversion) statements() (statements []string, err error) {
 		}
 	}
 
-	return statements, nil
+	return statements
 }
 
 // readSchemaVersion returns the version in inbox_schema, which is invalid if no row is visible.

@@ -3,7 +3,9 @@
 //
 //	err := migrate.Up(ctx, db, dialect.Postgres)
 //
-// To use another migration tool, get the SQL from [FS] or [Print].
+// A new database gets the current schema directly. Each dialect has it in one file, such as
+// dialect/postgres/migrations/current/schema.sql. To use another migration tool, get the SQL from [FS]
+// or [Print].
 //
 // # Migrations
 //
@@ -46,6 +48,7 @@ package migrate
 // Where to start reading:
 //
 //   - migrate.go has Up, Down and the lock for PostgreSQL. The library goose runs the migrations.
+//   - create.go gives a new database the current schema without them.
 //   - convert.go runs migration 11. heartbeats.go waits for processes to stop, and blockers.go names the sessions
 //     that hold its locks. compatible.go runs the later migrations.
 //   - history.go reads goose's history, and checks the preconditions of a migration.

@@ -33,7 +33,7 @@ func Version(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 }
 
 // appliedVersion returns the latest migration in goose's history table, or 0 if there is no such table.
-func appliedVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
+func appliedVersion(ctx context.Context, db querier, d dialect.Dialect) (version int64, err error) {
 	table, exists, err := catalog.LocateTable(ctx, db, d, catalog.HistoryTable(d))
 	if err != nil {
 		return 0, err

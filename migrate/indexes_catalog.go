@@ -84,7 +84,9 @@ func conversionIndexesSQL(ctx context.Context, db querier, d dialect.Dialect) (s
 	}
 
 	up, _, _ := strings.Cut(string(text), "-- +goose Down")
-	up = addKeyPattern.ReplaceAllString(up, "CREATE INDEX $1 ON $2 $3 ALGORITHM=INPLACE LOCK=NONE;")
+	if d.Name == dialect.MySQL.Name {
+		up = addKeyPattern.ReplaceAllString(up, "CREATE INDEX $1 ON $2 $3 ALGORITHM=INPLACE LOCK=NONE;")
+	}
 
 	return indexRowsSQL(d, up), nil
 }

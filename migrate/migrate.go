@@ -24,6 +24,9 @@ import (
 
 // Up applies all pending migrations. If the dialect names a schema, that schema must already exist.
 //
+// In a database that has none of the library's tables, Up creates the current schema directly, and
+// records every migration as applied. A dialect with custom Migrations always runs them.
+//
 // Up is safe to run repeatedly and from several processes concurrently. On PostgreSQL, a lock table
 // serializes the processes. On MySQL and MariaDB, a session lock does, together with a lock table
 // on a cluster with several writable nodes. On SQLite, a process that loses the race retries.
@@ -109,6 +112,21 @@ func applyAll(ctx context.Context, db *sql.DB, d dialect.Dialect, p *goose.Provi
 	// This check precedes the lock, which would create its table in the new schema.
 	if err := checkHiddenTables(ctx, db, d); err != nil {
 		return err
+	}
+
+	applied, err := appliedVersion(ctx, db, d)
+	if err != nil {
+		return err
+	}
+
+	if applied == 0 && hasCurrentSchema(d) {
+		isComplete, err := createIfNew(ctx, db, d)
+		if err != nil {
+			return fmt.Errorf("create the tables: %w", err)
+		}
+		if isComplete {
+			return nil
+		}
 	}
 
 	if err := restoreVersionIfMigrated(ctx, db, d); err != nil {

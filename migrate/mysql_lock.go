@@ -116,22 +116,10 @@ func (l *mysqlMigrationLock) SessionUnlock(ctx context.Context, conn *sql.Conn) 
 
 // withMySQLLock runs fn on a connection that holds the MySQL migration lock. It is for the changes that goose
 // does not run, such as creating the throttle tables. On other databases it only calls fn, with the pool.
-func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(querier) error) (err error) {
+func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(querier) error) error {
 	if !isBuiltInMySQL(d) {
 		return fn(db)
 	}
 
-	conn, err := db.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
-
-	l := mysqlMigrationLock{Names: d.Names(), db: db}
-	if err := l.SessionLock(ctx, conn); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
-
-	return fn(conn)
+	return withMigrationConn(ctx, db, d, func(conn *sql.Conn) error { return fn(conn) })
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlitetemp"
 )
 
 // querier is a pool, a connection or a transaction.
@@ -37,6 +39,32 @@ func readLatest(ctx context.Context, s session, d dialect.Dialect, fn func(queri
 	defer func() { _ = tx.Rollback() }()
 
 	return fn(tx)
+}
+
+// withMigrationConn runs fn on a connection that is prepared for schema changes. On MySQL, it holds the migration lock.
+// On SQLite, it needs no temporary directory.
+func withMigrationConn(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(*sql.Conn) error) (err error) {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+
+	if d.Name == dialect.SQLite.Name && !sqlitetemp.HasDirectory() {
+		if err := sqlitetemp.UseMemory(ctx, conn); err != nil {
+			return err
+		}
+	}
+
+	if isBuiltInMySQL(d) {
+		l := mysqlMigrationLock{Names: d.Names(), db: db}
+		if err := l.SessionLock(ctx, conn); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
+	}
+
+	return fn(conn)
 }
 
 // withLockTimeout runs fn, and limits each of its waits for a table lock to a second. While a statement waits for such

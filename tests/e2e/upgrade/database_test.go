@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/schematest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
@@ -133,62 +133,7 @@ func (db *database) contents() (lines []string) {
 }
 
 // schema returns a line for each column, constraint, index and function, and for the options of each table.
-func (db *database) schema() []string {
-	switch db.dialect.Name {
-	case dialect.Postgres.Name:
-		return db.column(postgresSchema)
-	case dialect.MySQL.Name:
-		return db.mysqlSchema()
-	default:
-		return db.sqliteSchema()
-	}
-}
-
-// The position of a column is its rank, because a dropped column keeps its number.
-const postgresSchema = `
-	WITH relations AS (SELECT oid, relname, relkind, relreplident, reloptions FROM pg_class WHERE relnamespace = current_schema()::regnamespace)
-	SELECT concat_ws(' ', relname, relkind, relreplident, reloptions) FROM relations
-	UNION ALL
-	SELECT concat_ws(' ', relname, rank() OVER (PARTITION BY relname ORDER BY attnum), attname, format_type(atttypid, atttypmod),
-		attcollation, attnotnull, attidentity, attstorage, attoptions, pg_get_expr(adbin, adrelid))
-	FROM relations JOIN pg_attribute ON attrelid = relations.oid LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
-	WHERE relkind = 'r' AND attnum > 0 AND NOT attisdropped
-	UNION ALL
-	SELECT concat_ws(' ', relname, conname, pg_get_constraintdef(c.oid)) FROM relations JOIN pg_constraint AS c ON conrelid = relations.oid
-	WHERE contype <> 'n'
-	UNION ALL
-	SELECT pg_get_indexdef(oid) FROM relations WHERE relkind = 'i'
-	UNION ALL
-	SELECT pg_get_functiondef(oid) FROM pg_proc WHERE pronamespace = current_schema()::regnamespace`
-
-var autoIncrement = regexp.MustCompile(` AUTO_INCREMENT=\d+`)
-
-func (db *database) mysqlSchema() (lines []string) {
-	for _, table := range db.tables() {
-		var name, definition string
-		require.NoError(db.t, db.QueryRow("SHOW CREATE TABLE "+table).Scan(&name, &definition))
-
-		for i, line := range strings.Split(autoIncrement.ReplaceAllString(definition, ""), "\n") {
-			line = strings.Trim(line, " ,")
-			if isColumn := strings.HasPrefix(line, "`"); isColumn {
-				line = fmt.Sprint(i, " ", line)
-			}
-			lines = append(lines, table+" "+line)
-		}
-	}
-
-	return lines
-}
-
-// sqliteLayout matches the comments, spaces and quotes of a definition. SQLite stores it as it was written.
-var sqliteLayout = regexp.MustCompile(`--.*|[\s"]`)
-
-func (db *database) sqliteSchema() (lines []string) {
-	for _, definition := range db.column(`SELECT sql FROM sqlite_master WHERE sql IS NOT NULL`) {
-		lines = append(lines, sqliteLayout.ReplaceAllString(definition, ""))
-	}
-	return lines
-}
+func (db *database) schema() []string { return schematest.Describe(db.t, db.DB, db.dialect) }
 
 // assertSameLines compares two lists in any order, and shows only the lines that differ.
 func assertSameLines(t *testing.T, want, got []string, what string) {

@@ -99,13 +99,8 @@ func migrateUp(ctx context.Context, app *cli.App, db *database.DB) error {
 		}
 	}
 
-	isFirstInstallation := !db.HasVersionTable(ctx)
-
 	return runAndAudit(ctx, app, db, "migrate up", func() error {
 		err := withProgress(app, func(progress func(string)) error {
-			if isFirstInstallation {
-				progress = nil // its steps are quick, because the tables are empty
-			}
 			return migrate.UpWithProgress(ctx, db.DB, db.Dialect, progress)
 		})
 		if err != nil {
