@@ -66,7 +66,9 @@ const postgresSchema = `
 		SELECT concat_ws(' ', pg_get_functiondef(oid), proacl), NULL, NULL FROM pg_proc WHERE pronamespace = current_schema()::regnamespace)
 	SELECT line FROM definitions ORDER BY indexed_table, index_oid, line`
 
-var autoIncrement = regexp.MustCompile(` AUTO_INCREMENT=\d+`)
+// mysqlNoise matches a table's next ID, and the names of character sets that MySQL can add or change when ALTER TABLE
+// rewrites a definition: that of an ASCII literal, and that which a column's collation implies.
+var mysqlNoise = regexp.MustCompile(` AUTO_INCREMENT=\d+|\b_(ascii|utf8mb4)\b| CHARACTER SET utf8mb4`)
 
 func describeMySQL(t testing.TB, db *sql.DB) (lines []string) {
 	t.Helper()
@@ -75,7 +77,7 @@ func describeMySQL(t testing.TB, db *sql.DB) (lines []string) {
 		var name, definition string
 		require.NoError(t, db.QueryRowContext(t.Context(), "SHOW CREATE TABLE `"+table+"`").Scan(&name, &definition))
 
-		for i, line := range strings.Split(autoIncrement.ReplaceAllString(definition, ""), "\n") {
+		for i, line := range strings.Split(mysqlNoise.ReplaceAllString(definition, ""), "\n") {
 			line = strings.Trim(line, " ,")
 			if isColumn := strings.HasPrefix(line, "`"); isColumn {
 				line = fmt.Sprint(i, " ", line)
