@@ -8,19 +8,20 @@ import (
 
 // Suite runs a package's scenarios, each of which receives a fixture of type F.
 type Suite[F any] struct {
-	Pool   *Pool
-	Memory func(*testing.T) F            // builds the fixture on memory stores
-	SQL    func(*testing.T, *Database) F // builds the fixture on a borrowed database
+	Pool    *Pool
+	Private func(*testing.T) F            // builds the fixture on a database of package testdb
+	SQL     func(*testing.T, *Database) F // builds the fixture on a borrowed database
 }
 
-// InMemory runs a scenario on memory stores, with a fake clock.
-func (s Suite[F]) InMemory(t *testing.T, run func(*testing.T, F)) {
-	synctest.Test(t, func(t *testing.T) { run(t, s.Memory(t)) })
+// OnFakeClock runs a scenario in a synctest bubble, on a private SQLite database. Its transactions take turns.
+func (s Suite[F]) OnFakeClock(t *testing.T, run func(*testing.T, F)) {
+	synctest.Test(t, func(t *testing.T) { run(t, s.Private(t)) })
 }
 
-// OnAllStores runs a scenario in memory and on every engine. It marks t as parallel.
+// OnAllStores runs a scenario on the fake clock and on every engine. It marks t as parallel.
+// It runs on SQLite twice, so use [Suite.OnSQL] for a scenario that gains nothing from the fake clock.
 func (s Suite[F]) OnAllStores(t *testing.T, run func(*testing.T, F)) {
-	t.Run("memory", func(t *testing.T) { s.InMemory(t, run) })
+	t.Run("fake clock", func(t *testing.T) { s.OnFakeClock(t, run) })
 	s.OnSQL(t, run)
 }
 
