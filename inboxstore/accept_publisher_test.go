@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -16,8 +17,8 @@ import (
 // begins a transaction only if Own is set. A topic without consumers is an error, because the message
 // would be lost.
 func TestB2_PublisherAcceptsForTheConsumersOfATopic(t *testing.T) {
-	work := uow.NewMemory()
-	store := inboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	store := inboxstore.New(work)
 	cfg := inboxstore.PublisherConfig{Consumers: map[string][]string{"orders": {"billing", "audit"}}}
 	strict, err := inboxstore.NewPublisher(store, cfg)
 	require.NoError(t, err)

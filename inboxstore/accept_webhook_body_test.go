@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // compressed returns text as the given compressor writes it.
@@ -56,8 +55,8 @@ func TestB1_WebhookDecodesItsBody(t *testing.T) {
 		{encoding: "gzip", body: zipped[:len(zipped)-9], status: 400},
 		{encoding: "gzip", body: compressed(t, strings.Repeat("x", 101), gzipped), status: 413},
 	} {
-		memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
-		handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+		store := &recordingStore{Store: newStore(t)}
+		handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 			Consumers: []string{"billing"},
 			Verify:    trustAll,
 			IDHeader:  "Webhook-Id",
@@ -76,7 +75,7 @@ func TestB1_WebhookDecodesItsBody(t *testing.T) {
 			if test.body == "" {
 				want = ""
 			}
-			require.Equal(t, want, string(memory.last[0].Message.Payload), test.encoding)
+			require.Equal(t, want, string(store.last[0].Message.Payload), test.encoding)
 		}
 	}
 }
@@ -108,8 +107,8 @@ func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
 		{name: "rejected before decoding", lines: []string{strings.Repeat("gzip,", 500)}, layers: 0, status: 415},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
-			handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+			store := &recordingStore{Store: newStore(t)}
+			handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 				Consumers: []string{"billing"},
 				Verify:    trustAll,
 				IDHeader:  "Webhook-Id",
@@ -127,12 +126,12 @@ func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
 			require.Equal(t, test.status, response.Code, response.Body)
 
 			if test.status == 200 {
-				require.Equal(t, event, string(memory.last[0].Message.Payload))
+				require.Equal(t, event, string(store.last[0].Message.Payload))
 				return
 			}
 
 			require.Contains(t, response.Body.String(), "at most 3")
-			require.Empty(t, memory.last)
+			require.Empty(t, store.last)
 		})
 	}
 }
@@ -147,7 +146,7 @@ func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 		read++
 	}
 
-	handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), inboxstore.WebhookConfig{
+	handler, err := inboxstore.Webhook(newStore(t), inboxstore.WebhookConfig{
 		Consumers: []string{"billing", "audit"},
 		Verify:    func(r *http.Request, _ []byte) error { decodes(r); return nil },
 		ID:        func(r *http.Request, _ []byte) (string, error) { decodes(r); return "a", nil },
@@ -162,8 +161,8 @@ func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 
 // Events with the same ID but different sources are not duplicates.
 func TestB1_WebhookOfCloudEvents(t *testing.T) {
-	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+	store := &recordingStore{Store: newStore(t)}
+	handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Verify:    trustAll,
 		ID:        inboxstore.CloudEventID,
@@ -198,7 +197,7 @@ func TestB1_WebhookOfCloudEvents(t *testing.T) {
 		}
 
 		require.Equal(t, http.StatusOK, response.Code)
-		require.Equal(t, test.want, memory.last[0].Message.UUID)
+		require.Equal(t, test.want, store.last[0].Message.UUID)
 	}
 }
 
@@ -213,8 +212,8 @@ func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 		read++
 	}
 
-	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+	store := &recordingStore{Store: newStore(t)}
+	handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 		Consumers: []string{"billing", "audit"},
 		Verify:    func(r *http.Request, _ []byte) error { reads(r); return r.Body.Close() },
 		ID: func(r *http.Request, body []byte) (string, error) {
@@ -230,5 +229,5 @@ func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 	response := serve(handler, request)
 	require.Equal(t, http.StatusOK, response.Code)
 	require.Equal(t, 4, read, "Verify, ID, and Describe for each consumer")
-	require.Equal(t, "evt_1", memory.last[0].Message.UUID)
+	require.Equal(t, "evt_1", store.last[0].Message.UUID)
 }

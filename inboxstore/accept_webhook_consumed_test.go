@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // webhookEvent is the content of a request.
@@ -52,9 +51,9 @@ type webhookResult struct {
 
 // postBehind sends an event to a server that runs before and then the webhook.
 func postBehind(t *testing.T, before func(*http.Request), e webhookEvent) webhookResult {
-	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
+	store := &recordingStore{Store: newStore(t)}
 	logger := watermill.NewCaptureLogger()
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+	handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Verify:    trustAll,
 		IDHeader:  "Webhook-Id",
@@ -83,7 +82,7 @@ func postBehind(t *testing.T, before func(*http.Request), e webhookEvent) webhoo
 
 	return webhookResult{
 		status:       response.StatusCode,
-		stored:       memory.last,
+		stored:       store.last,
 		loggedErrors: len(logger.Captured()[watermill.ErrorLogLevel]),
 	}
 }

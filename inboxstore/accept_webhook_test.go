@@ -13,11 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // unavailableStore is a store whose database is unavailable.
-type unavailableStore struct{ *inboxstore.Memory }
+type unavailableStore struct{ *inboxstore.Store }
 
 func (unavailableStore) AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 	return nil, errors.New("connection refused")
@@ -40,7 +39,7 @@ func serve(handler http.Handler, request *http.Request) *httptest.ResponseRecord
 
 // The response tells the sender whether to retry the request.
 func TestB1_WebhookAnswers(t *testing.T) {
-	memory := inboxstore.NewMemory(uow.NewMemory())
+	store := newStore(t)
 	config := inboxstore.WebhookConfig{Consumers: []string{"billing", "audit"}, IDHeader: "Webhook-Id", MaxBody: 20}
 	config.Verify = func(r *http.Request, _ []byte) error {
 		if r.Header.Get("Signature") == "forged" {
@@ -49,14 +48,14 @@ func TestB1_WebhookAnswers(t *testing.T) {
 		return nil
 	}
 
-	good, err := inboxstore.Webhook(memory, config)
+	good, err := inboxstore.Webhook(store, config)
 	require.NoError(t, err)
 
 	config.RefuseChanged = true
-	strict, err := inboxstore.Webhook(memory, config)
+	strict, err := inboxstore.Webhook(store, config)
 	require.NoError(t, err)
 
-	down, err := inboxstore.Webhook(unavailableStore{memory}, config)
+	down, err := inboxstore.Webhook(unavailableStore{store}, config)
 	require.NoError(t, err)
 
 	// The requests are sent in order to one store.
@@ -143,7 +142,7 @@ func TestB1_WebhookAnswers(t *testing.T) {
 	}
 
 	for _, consumer := range config.Consumers {
-		stored, err := memory.Stored(t.Context(), consumer)
+		stored, err := store.Stored(t.Context(), consumer)
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.Stored{Accepted: 1, Dead: 1}, stored, "the changed body is a dead letter")
 	}
@@ -151,20 +150,20 @@ func TestB1_WebhookAnswers(t *testing.T) {
 
 // recordingStore is a store that records the envelopes of the last call.
 type recordingStore struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	last []inboxstore.Envelope
 }
 
 func (r *recordingStore) AcceptOwn(ctx context.Context, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 	r.last = envelopes
-	return r.Memory.AcceptOwn(ctx, envelopes...)
+	return r.Store.AcceptOwn(ctx, envelopes...)
 }
 
 // The ID can come from the body, and the ordering key from the request. An interrupted request or a
 // body without an ID stores nothing.
 func TestB1_WebhookIDFromTheBody(t *testing.T) {
-	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+	store := &recordingStore{Store: newStore(t)}
+	handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Verify:    trustAll,
 		Describe:  func(r *http.Request, e *inboxstore.Envelope) { e.OrderingKey = r.URL.Query().Get("customer") },
@@ -194,10 +193,10 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 		require.NotContains(t, response.Body.String(), "secret")
 	}
 
-	require.Len(t, memory.last, 1)
-	require.Equal(t, "7", memory.last[0].OrderingKey)
+	require.Len(t, store.last, 1)
+	require.Equal(t, "7", store.last[0].OrderingKey)
 
-	stored, err := memory.Stored(t.Context(), "billing")
+	stored, err := store.Stored(t.Context(), "billing")
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
 }
@@ -205,7 +204,7 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 // An event that is resent with a new ID and body is a duplicate if its idempotency key matches.
 // Rejecting it as changed would make the sender retry for days.
 func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
-	handler, store := memoryWebhook(t, inboxstore.WebhookConfig{
+	handler, store := newWebhook(t, inboxstore.WebhookConfig{
 		Consumers:     []string{"billing"},
 		Verify:        trustAll,
 		IDHeader:      "Webhook-Id",

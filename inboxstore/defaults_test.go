@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // The documented defaults match the code.
@@ -21,7 +21,7 @@ func TestDocumentedDefaults(t *testing.T) {
 
 	known := testutil.Defaults{
 		"HandleTimeout": testutil.FormatDefault(delivery.HandleTimeout),
-		"LockWait":      testutil.FormatDefault(New(uow.NewMemory()).lockWait),
+		"LockWait":      testutil.FormatDefault(New(testdb.New(t).Work).lockWait),
 		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)),
 		"RetryAfter":    testutil.FormatDefault(webhook.RetryAfter),
 	}
@@ -44,7 +44,7 @@ func TestDocumentedBounds(t *testing.T) {
 	for _, row := range []string{
 		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " +
 			testutil.FormatBytes(inbox.MaxID) + " |",
-		"| payload of an outgoing or accepted message | " + testutil.FormatBytes(New(uow.NewMemory()).maxPayload) + ",",
+		"| payload of an outgoing or accepted message | " + testutil.FormatBytes(New(testdb.New(t).Work).maxPayload) + ",",
 		"| metadata of such a message | " + testutil.FormatBytes(outboxstore.MaxMetadata) + " |",
 		"| error that is kept with a message | " + testutil.FormatBytes(MaxErrorLength) + " |",
 	} {

@@ -13,14 +13,15 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Accept stores a message in the caller's transaction, to be handled later. Accepting the same
 // message again is not an error.
-func ExampleMemory_Accept() {
-	work := uow.NewMemory()
-	inbox := inboxstore.NewMemory(work)
+func ExampleStore_Accept() {
+	work, closeDB := openExampleDB()
+	defer closeDB()
+
+	inbox := inboxstore.New(work)
 	for range 2 {
 		err := work.Do(context.Background(), func(ctx context.Context) error {
 			results, err := inbox.Accept(ctx, inboxstore.Envelope{
@@ -45,7 +46,10 @@ func ExampleMemory_Accept() {
 
 // A webhook responds with 200 after the event is committed, and also when the event is a duplicate.
 func ExampleWebhook() {
-	inbox := inboxstore.NewMemory(uow.NewMemory()) // with a database, use inboxstore.New(work)
+	work, closeDB := openExampleDB()
+	defer closeDB()
+
+	inbox := inboxstore.New(work)
 	webhook, err := inboxstore.Webhook(inbox, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		IDHeader:  "Webhook-Id",

@@ -7,12 +7,10 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
-	store := inboxstore.NewMemory(uow.NewMemory())
+	store := newStore(t)
 	for _, name := range []string{"billing", "without-inbox"} {
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: name})
 		require.NoError(t, err)

@@ -8,7 +8,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	otelmetric "go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
@@ -21,14 +20,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// observer is the part of Store and Memory that reports gauges.
-type observer interface {
-	Observe(provider otelmetric.MeterProvider, consumers func() []string) (stop func())
-}
-
 // collectMetrics returns the store's metrics in a process that handles the given consumers. Each call uses a new
 // observer, because an observer caches its result.
-func collectMetrics(ctx context.Context, t require.TestingT, store observer, consumers ...string) []metricdata.Metrics {
+func collectMetrics(ctx context.Context, t require.TestingT, store *inboxstore.Store, consumers ...string) []metricdata.Metrics {
 	reader := metric.NewManualReader()
 	stop := store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return consumers })
 	defer stop()
@@ -67,37 +61,30 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 // C12: the age of stored messages includes an overdue retry, so that the alert fires when no consumer runs.
 // A scheduled retry has no age.
 func TestC12_OldestAgeIncludesOverdueRetries(t *testing.T) {
-	db := openMigrated(t)
+	store := newStore(t)
 
-	for name, store := range map[string]observer{
-		"SQLite": inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)),
-		"memory": inboxstore.NewMemory(uow.NewMemory()),
-	} {
-		t.Run(name, func(t *testing.T) {
-			for consumer, delay := range map[string]time.Duration{"overdue": time.Millisecond, "scheduled": time.Hour} {
-				failed := delivery.Postponed{
-					Key:   inbox.Key{Consumer: consumer, MessageID: "m"},
-					UUID:  "m",
-					Topic: "orders",
-					Error: "unavailable",
-				}
-				_, _, err := inboxtest.Protocol(store).Postpone(t.Context(), failed, func(int) time.Duration { return delay })
-				require.NoError(t, err)
-			}
-
-			require.EventuallyWithT(t, func(c *assert.CollectT) {
-				hasAge := map[string]bool{}
-				for _, m := range collectMetrics(t.Context(), c, store, "overdue", "scheduled") {
-					if gauge, ok := m.Data.(metricdata.Gauge[float64]); ok {
-						for _, point := range gauge.DataPoints {
-							consumer, _ := point.Attributes.Value("consumer")
-							hasAge[consumer.AsString()] = point.Value > 0
-						}
-					}
-				}
-
-				assert.Equal(c, map[string]bool{"overdue": true, "scheduled": false}, hasAge)
-			}, 30*time.Second, 5*time.Millisecond)
-		})
+	for consumer, delay := range map[string]time.Duration{"overdue": time.Millisecond, "scheduled": time.Hour} {
+		failed := delivery.Postponed{
+			Key:   inbox.Key{Consumer: consumer, MessageID: "m"},
+			UUID:  "m",
+			Topic: "orders",
+			Error: "unavailable",
+		}
+		_, _, err := inboxtest.Protocol(store).Postpone(t.Context(), failed, func(int) time.Duration { return delay })
+		require.NoError(t, err)
 	}
+
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		hasAge := map[string]bool{}
+		for _, m := range collectMetrics(t.Context(), c, store, "overdue", "scheduled") {
+			if gauge, ok := m.Data.(metricdata.Gauge[float64]); ok {
+				for _, point := range gauge.DataPoints {
+					consumer, _ := point.Attributes.Value("consumer")
+					hasAge[consumer.AsString()] = point.Value > 0
+				}
+			}
+		}
+
+		assert.Equal(c, map[string]bool{"overdue": true, "scheduled": false}, hasAge)
+	}, 30*time.Second, 5*time.Millisecond)
 }

@@ -7,14 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestDeadHookRunsOnceForTheRowsOfOneMessage(t *testing.T) {
-	store := storeapi.InboxOf(inboxstore.NewMemory(uow.NewMemory()))
+	store := storeapi.InboxOf(newStore(t))
 	var hooks []string
 	hook := func(_ context.Context, dead inbox.Dead) error {
 		hooks = append(hooks, dead.MessageID)

@@ -19,7 +19,7 @@ func TestA14_OnlyAPrivateSQLiteDatabaseNeedsNoBusyTimeout(t *testing.T) {
 		connections int
 		accepted    bool
 	}{
-		"memory":                       {dsn: ":memory:", connections: 1, accepted: true},
+		"unnamed memory":               {dsn: ":memory:", connections: 1, accepted: true},
 		"named memory":                 {dsn: "file:single?mode=memory&cache=shared", connections: 1, accepted: true},
 		"memory with more connections": {dsn: "file:pooled?mode=memory&cache=shared", connections: 2},
 		"file":                         {dsn: filepath.Join(t.TempDir(), "app.db") + "?_pragma=synchronous(off)", connections: 1},

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,14 +17,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// tests/storetest checks the behavior that all stores share. This file covers the rest.
+// tests/storetest checks the behavior that all dialects share. This file covers the rest.
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -45,47 +44,10 @@ func openMigrated(t *testing.T) *sql.DB {
 	return db
 }
 
+// newStore returns a store on a new database.
+func newStore(t *testing.T) *inboxstore.Store { return inboxstore.New(testdb.New(t).Work) }
+
 var key = inbox.Key{Consumer: "c", MessageID: "m"}
-
-// The wait ends exactly at its timeout, or earlier if the context is canceled.
-func TestA6_A17_MemoryWaitIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		store := inboxstore.NewMemory(work)
-
-		// The first transaction holds the key until the end of the test.
-		release := make(chan struct{})
-		first := make(chan error)
-		go func() {
-			first <- work.Do(context.Background(), func(ctx context.Context) error {
-				_, err := store.TryBegin(ctx, key)
-				<-release
-				return err
-			})
-		}()
-		synctest.Wait()
-
-		start := time.Now()
-		require.ErrorIs(t, work.Do(t.Context(), func(ctx context.Context) error {
-			outcome, err := store.TryBegin(ctx, key)
-			require.NoError(t, err)
-			require.Equal(t, inbox.InFlight, outcome)
-			return inbox.ErrInFlight
-		}), inbox.ErrInFlight)
-		require.Equal(t, inboxstore.DefaultLockWait, time.Since(start))
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		require.ErrorIs(t, work.Do(ctx, func(ctx context.Context) error {
-			_, err := store.TryBegin(ctx, key)
-			return err
-		}), context.DeadlineExceeded)
-		require.Equal(t, inboxstore.DefaultLockWait+time.Second, time.Since(start))
-
-		close(release)
-		require.NoError(t, <-first)
-	})
-}
 
 func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	d := dialect.SQLite
@@ -114,7 +76,6 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 		withoutDatabaseOrDialect := uow.New(uow.SQL(nil), dialect.Dialect{})
 		for _, work := range []*uow.UnitOfWork{nil, uow.New(nil, dialect.SQLite), withoutDatabaseOrDialect} {
 			require.Error(t, inboxstore.New(work).Validate())
-			require.Error(t, inboxstore.NewMemory(work).Validate())
 		}
 
 		err := inboxstore.New(withoutDatabaseOrDialect).Validate()
@@ -129,7 +90,6 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 
 	for remedy, stores := range map[string][]any{
 		"inboxstore.New(work)":                  {(*inboxstore.Store)(nil), new(inboxstore.Store)},
-		"inboxstore.NewMemory(uow.NewMemory())": {(*inboxstore.Memory)(nil), new(inboxstore.Memory)},
 		"uow.New":                               {inboxstore.New(nil), inboxstore.New(uow.New(nil, dialect.SQLite))},
 		"dialect.SQLite":                        {inboxstore.New(uow.New(uow.SQL(openEmpty(t)), dialect.Dialect{}))},
 		"the error of inboxstore.NewSubscriber": {(*inboxstore.Subscriber)(nil), new(inboxstore.Subscriber)},
@@ -159,68 +119,12 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 	}
 }
 
-// Methods that need no transaction, such as counting failures, work without a unit of work.
-func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
-	m := inboxstore.NewMemory(nil)
-	key := inbox.Key{Consumer: "billing", MessageID: "1"}
-
-	t.Run("counts failures", func(t *testing.T) {
-		failure := delivery.Failure{Consumer: key.Consumer, MessageID: key.MessageID, Error: "boom"}
-		for want := 1; want < 3; want++ {
-			attempts, err := inboxtest.Protocol(m).Fail(t.Context(), failure)
-			require.NoError(t, err)
-			require.Equal(t, want, attempts)
-		}
-
-		failing, err := m.Failing(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Len(t, failing, 1)
-
-		require.NoError(t, inboxtest.Protocol(m).Uncount(t.Context(), key.Consumer, key.MessageID))
-		require.NoError(t, inboxtest.Protocol(m).Forget(t.Context(), key.Consumer, key.MessageID))
-	})
-
-	t.Run("knows no message", func(t *testing.T) {
-		seen, err := inboxtest.Protocol(m).Seen(t.Context(), key)
-		require.NoError(t, err)
-		require.False(t, seen)
-
-		again, err := m.Abandon(t.Context(), key)
-		require.NoError(t, err)
-		require.True(t, again)
-	})
-
-	t.Run("runs the operator's commands", func(t *testing.T) {
-		dead, err := m.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Empty(t, dead)
-
-		_, err = m.ReplayDead(t.Context(), 1)
-		require.NoError(t, err)
-		_, err = m.Purge(t.Context(), inboxstore.Retention{}, 1)
-		require.NoError(t, err)
-	})
-
-	t.Run("names the remedy where it needs a transaction", func(t *testing.T) {
-		remedy := "pass inboxstore.NewMemory(uow.NewMemory())"
-		require.ErrorContains(t, m.Validate(), remedy)
-
-		_, err := m.TryBegin(t.Context(), key)
-		require.ErrorContains(t, err, remedy)
-
-		err = inboxtest.Protocol(m).Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID})
-		require.ErrorContains(t, err, remedy)
-	})
-}
-
 // No method panics on simple or zero arguments.
 func TestD4_StoresTakeEveryArgument(t *testing.T) {
 	db := openMigrated(t)
 
 	for _, store := range []any{
 		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)),
-		inboxstore.NewMemory(uow.NewMemory()),
-		inboxstore.NewMemory(nil),
 		inboxstore.Disabled{},
 	} {
 		for _, r := range testutil.CallEveryMethod(t.Context(), store) {

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
@@ -28,7 +28,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				store := NewMemory(uow.NewMemory())
+				store := New(testdb.New(t).Work)
 				ctx := t.Context()
 				_, err := store.AcceptOwn(ctx, Envelope{
 					Consumer: "billing",

@@ -11,14 +11,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A subscriber replaces finished messages before it runs short, but never leases more than 2×Batch.
 func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batch = 16
-		store := inboxstore.NewMemory(uow.NewMemory())
+		store := newStore(t)
 		for i := range 10 * batch {
 			envelope := outboxstore.Envelope{Message: message.NewMessage(strconv.Itoa(i), nil)}
 			_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: envelope})

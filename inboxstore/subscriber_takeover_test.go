@@ -14,14 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
-func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
+func TestA15_TakeoverCancelsLeasedHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		work := uow.NewMemory()
-		store := NewMemory(work)
+		work := testdb.New(t).Work
+		store := New(work)
 		_, err := store.AcceptOwn(ctx, Envelope{
 			Consumer: "billing",
 			Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)},

@@ -9,15 +9,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func postpone(t *testing.T, store *inboxstore.Memory, id string, wait time.Duration) {
+func postpone(t *testing.T, store *inboxstore.Store, id string, wait time.Duration) {
 	p := delivery.Postponed{
 		Key:   inbox.Key{Consumer: "billing", MessageID: id},
 		UUID:  id,
@@ -31,7 +33,7 @@ func postpone(t *testing.T, store *inboxstore.Memory, id string, wait time.Durat
 // B6: every retry starts when it is due, without a poll. That includes a retry from before the subscription.
 func TestB6_RetriesStartWhenDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := inboxstore.NewMemory(uow.NewMemory())
+		store := newStore(t)
 		start := time.Now()
 		postpone(t, store, "early", 1234*time.Second)
 
@@ -61,10 +63,14 @@ func TestB6_RetriesStartWhenDue(t *testing.T) {
 	})
 }
 
-// B6: a waiting retry leaves no timer after the subscriptions have ended. A timer would retain the store.
+// B6: a waiting retry leaves no timer after the subscriptions have ended. A timer would retain the store's
+// unit of work.
 func TestB6_NoTimerOutlivesTheSubscriptions(t *testing.T) {
-	retained := func() weak.Pointer[inboxstore.Memory] {
-		store := inboxstore.NewMemory(uow.NewMemory())
+	db := testdb.New(t).DB
+
+	retained := func() weak.Pointer[uow.UnitOfWork] {
+		work := uow.New(uow.SQL(db), dialect.SQLite)
+		store := inboxstore.New(work)
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{})
 		require.NoError(t, err)
 		_, err = subscriber.Subscribe(t.Context(), "billing")
@@ -73,10 +79,10 @@ func TestB6_NoTimerOutlivesTheSubscriptions(t *testing.T) {
 		postpone(t, store, "before", 2*time.Hour)
 		require.NoError(t, subscriber.Close())
 		postpone(t, store, "after", time.Hour)
-		return weak.Make(store)
+		return weak.Make(work)
 	}()
 
-	testutil.Eventually(t, "the garbage collection of the store", func() bool {
+	testutil.Eventually(t, "the garbage collection of the unit of work", func() bool {
 		runtime.GC()
 		return retained.Value() == nil
 	}, testutil.Within(20*time.Second), testutil.Every(10*time.Millisecond))

@@ -2,9 +2,11 @@ package inboxstore_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +15,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // batchConfig configures a webhook whose requests hold events of the form "ID=data", separated by spaces.
@@ -46,9 +47,9 @@ func batchOf(n int) string {
 	return body.String()
 }
 
-// memoryWebhook returns a webhook on a new memory store.
-func memoryWebhook(t *testing.T, config inboxstore.WebhookConfig) (http.Handler, *recordingStore) {
-	store := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
+// newWebhook returns a webhook on a new store.
+func newWebhook(t *testing.T, config inboxstore.WebhookConfig) (http.Handler, *recordingStore) {
+	store := &recordingStore{Store: newStore(t)}
 	handler, err := inboxstore.Webhook(store, config)
 	require.NoError(t, err)
 	return handler, store
@@ -64,7 +65,7 @@ func countAccepted(t *testing.T, store *recordingStore, consumer string) int {
 func TestB3_WebhookStoresEachEventOfABatchOnce(t *testing.T) {
 	config := batchConfig()
 	config.Consumers = []string{"billing", "audit"}
-	handler, store := memoryWebhook(t, config)
+	handler, store := newWebhook(t, config)
 
 	// The requests are sent in order to one store.
 	for _, test := range []struct {
@@ -90,7 +91,7 @@ func TestB3_WebhookDescribesEachEventOfABatch(t *testing.T) {
 	config := batchConfig()
 	config.Consumers = []string{"billing", "audit"}
 	config.Describe = func(_ *http.Request, e *inboxstore.Envelope) { e.OrderingKey = "key of " + string(e.Message.Payload) }
-	handler, store := memoryWebhook(t, config)
+	handler, store := newWebhook(t, config)
 
 	require.Equal(t, http.StatusOK, serve(handler, postRequest("b=2 a=1")).Code)
 
@@ -118,7 +119,7 @@ func TestB3_WebhookStoresNothingOfARejectedBatch(t *testing.T) {
 		{name: "too many events", body: batchOf(10_001), status: 413, says: "more than 10000 events"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			handler, store := memoryWebhook(t, batchConfig())
+			handler, store := newWebhook(t, batchConfig())
 
 			response := serve(handler, postRequest(test.body))
 
@@ -130,12 +131,26 @@ func TestB3_WebhookStoresNothingOfARejectedBatch(t *testing.T) {
 	}
 }
 
-func TestB3_WebhookStoresABatchAtItsLimit(t *testing.T) {
-	handler, store := memoryWebhook(t, batchConfig())
+// countingStore counts envelopes instead of storing them. SQLite is too slow for a full batch under the race detector,
+// so tests/storetest stores one on PostgreSQL.
+type countingStore struct {
+	*inboxstore.Store
+	count int
+}
+
+func (s *countingStore) AcceptOwn(_ context.Context, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error) {
+	s.count += len(envelopes)
+	return slices.Repeat([]inboxstore.Result{{Outcome: inboxstore.Accepted}}, len(envelopes)), nil
+}
+
+func TestB3_WebhookAcceptsABatchAtItsLimit(t *testing.T) {
+	store := &countingStore{Store: newStore(t)}
+	handler, err := inboxstore.Webhook(store, batchConfig())
+	require.NoError(t, err)
 
 	require.Equal(t, http.StatusOK, serve(handler, postRequest(batchOf(10_000))).Code)
 
-	assert.Equal(t, 10_000, countAccepted(t, store, "billing"))
+	assert.Equal(t, 10_000, store.count)
 }
 
 func TestB3_WebhookReportsEachChangedBodyOfABatch(t *testing.T) {
@@ -153,7 +168,7 @@ func TestB3_WebhookReportsEachChangedBodyOfABatch(t *testing.T) {
 			config.Consumers = []string{"billing", "audit"}
 			config.RefuseChanged = test.refuseChanged
 			config.Logger = log
-			handler, store := memoryWebhook(t, config)
+			handler, store := newWebhook(t, config)
 			require.Equal(t, http.StatusOK, serve(handler, postRequest("a=1 b=2")).Code)
 
 			response := serve(handler, postRequest("new=3 b=changed a=changed"))
@@ -175,7 +190,7 @@ func TestD4_WebhookRejectsSplitWithIDHeader(t *testing.T) {
 	config.ID = nil
 	config.IDHeader = "Webhook-Id"
 
-	_, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), config)
+	_, err := inboxstore.Webhook(newStore(t), config)
 
 	assert.ErrorContains(t, err, "WebhookConfig.Split is set with IDHeader")
 }

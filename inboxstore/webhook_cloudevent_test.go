@@ -9,13 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 	const event = `{"specversion":"1.0","id":"é😀","source":"\/shop"}`
-	memory := &recordingStore{Memory: inboxstore.NewMemory(uow.NewMemory())}
-	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
+	store := &recordingStore{Store: newStore(t)}
+	handler, err := inboxstore.Webhook(store, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Verify:    trustAll,
 		ID:        inboxstore.CloudEventID,
@@ -43,8 +42,8 @@ func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 			response := serve(handler, eventRequest("application/cloudevents+json", body))
 
 			require.Equal(t, http.StatusOK, response.Code)
-			require.Equal(t, "/shop é😀", memory.last[0].Message.UUID)
-			require.Equal(t, body, string(memory.last[0].Message.Payload))
+			require.Equal(t, "/shop é😀", store.last[0].Message.UUID)
+			require.Equal(t, body, string(store.last[0].Message.Payload))
 		})
 	}
 

@@ -20,7 +20,7 @@ import (
 func TestD4_WebhookRequiresVerify(t *testing.T) {
 	config := inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id"}
 
-	_, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), config)
+	_, err := inboxstore.Webhook(newStore(t), config)
 
 	require.ErrorContains(t, err, "WebhookConfig.Verify is nil")
 	require.ErrorContains(t, err, "one that returns nil")
@@ -29,7 +29,6 @@ func TestD4_WebhookRequiresVerify(t *testing.T) {
 func TestD4_WebhookRejectsMaxBodyAboveMaxPayload(t *testing.T) {
 	const mib = 1 << 20
 	work := uow.New(uow.SQL(openEmpty(t)), dialect.SQLite)
-	memory := inboxstore.NewMemory(uow.NewMemory())
 
 	type wrappedStore struct{ *inboxstore.Store }
 
@@ -45,10 +44,9 @@ func TestD4_WebhookRejectsMaxBodyAboveMaxPayload(t *testing.T) {
 		{name: "above a lowered limit", store: inboxstore.New(work, inboxstore.MaxPayload(100)), maxBody: mib, wantErr: "MaxPayload is 100"},
 		{name: "with Describe", store: inboxstore.New(work), maxBody: 2 * mib, describe: true, wantErr: "pass inboxstore.MaxPayload(2097152)"},
 		{name: "a wrapped store", store: wrappedStore{inboxstore.New(work)}, maxBody: 2 * mib, wantErr: "pass inboxstore.MaxPayload(2097152)"},
-		{name: "a wrapped memory store", store: unavailableStore{memory}, maxBody: 2 * mib, wantErr: "the limit of inboxstore.Memory is fixed"},
 		{name: "above every limit", store: inboxstore.New(work), maxBody: 257 * mib, wantErr: "use 1 to 268435456 bytes"},
 		{name: "equal to a raised limit", store: inboxstore.New(work, inboxstore.MaxPayload(25*mib)), maxBody: 25 * mib},
-		{name: "equal to the memory store's limit", store: memory, maxBody: mib},
+		{name: "equal to the default limit", store: inboxstore.New(work), maxBody: mib},
 		{name: "the default with a lowered limit", store: inboxstore.New(work, inboxstore.MaxPayload(100))},
 		{name: "with Split", store: inboxstore.New(work), maxBody: 25 * mib, split: true},
 	} {
@@ -85,7 +83,7 @@ func TestE12_WebhookWithoutLoggerLogsToSlog(t *testing.T) {
 
 		config := batchConfig()
 		config.Logger = logger
-		handler, err := inboxstore.Webhook(unavailableStore{inboxstore.NewMemory(uow.NewMemory())}, config)
+		handler, err := inboxstore.Webhook(unavailableStore{newStore(t)}, config)
 		require.NoError(t, err)
 
 		require.Equal(t, http.StatusServiceUnavailable, serve(handler, postRequest("a=1")).Code)

@@ -12,19 +12,18 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // stalledStore is a store whose database responds only after a delay.
 type stalledStore struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	stall time.Duration
 }
 
 func (s stalledStore) AcceptOwn(ctx context.Context, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 	select {
 	case <-time.After(s.stall):
-		return s.Memory.AcceptOwn(ctx, envelopes...)
+		return s.Store.AcceptOwn(ctx, envelopes...)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -63,7 +62,7 @@ func TestB1_WebhookOutlastsItsSenderWithinALimit(t *testing.T) {
 				log := testlog.New()
 				config := batchConfig()
 				config.Logger = log
-				store := stalledStore{Memory: inboxstore.NewMemory(uow.NewMemory()), stall: test.stall}
+				store := stalledStore{Store: newStore(t), stall: test.stall}
 				handler, err := inboxstore.Webhook(store, config)
 				require.NoError(t, err)
 

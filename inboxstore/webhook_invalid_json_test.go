@@ -10,15 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestB1_WebhookNamesInvalidJSON(t *testing.T) {
+	store := newStore(t)
+
 	// reject posts a body that the webhook must reject, and returns the text of the response.
 	reject := func(cfg inboxstore.WebhookConfig, contentType, body string) string {
 		cfg.Consumers = []string{"billing"}
 		cfg.Verify = trustAll
-		handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), cfg)
+		handler, err := inboxstore.Webhook(store, cfg)
 		require.NoError(t, err)
 
 		request := postRequest(body)

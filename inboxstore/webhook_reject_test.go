@@ -46,7 +46,7 @@ func TestE12_WebhookLogsRejectionsWithoutSecrets(t *testing.T) {
 				}
 				return nil
 			}
-			handler, _ := memoryWebhook(t, config)
+			handler, _ := newWebhook(t, config)
 
 			request := httptest.NewRequest(http.MethodPost, "/secret?token=secret", strings.NewReader(test.body))
 			if test.method != "" {
@@ -66,7 +66,7 @@ func TestE12_WebhookLogsRejectionsWithoutSecrets(t *testing.T) {
 
 func TestE12_WebhookLogsTheIDOfAnOversizedEvent(t *testing.T) {
 	log := testlog.New()
-	handler, _ := memoryWebhook(t, inboxstore.WebhookConfig{
+	handler, _ := newWebhook(t, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Verify:    trustAll,
 		IDHeader:  "Webhook-Id",
@@ -105,7 +105,7 @@ func TestE12_WebhookSummarizesRejections(t *testing.T) {
 				log := testlog.New()
 				config := batchConfig()
 				config.Logger = log
-				handler, _ := memoryWebhook(t, config)
+				handler, _ := newWebhook(t, config)
 
 				for i := range 40 {
 					serve(handler, test.request(strings.Repeat("x", i+1)))
@@ -126,7 +126,7 @@ func TestE12_WebhookLogsEveryChangedBody(t *testing.T) {
 	config := batchConfig()
 	config.RefuseChanged = true
 	config.Logger = log
-	handler, _ := memoryWebhook(t, config)
+	handler, _ := newWebhook(t, config)
 	require.Equal(t, http.StatusOK, serve(handler, postRequest(batchOf(40))).Code)
 
 	for i := range 40 {
@@ -139,7 +139,7 @@ func TestE12_WebhookLogsEveryChangedBody(t *testing.T) {
 // A program can read the field message_uuid of these events without checking that it exists.
 func TestE12_WebhookLogsAnEmptyIDIfOnlyDescribeSetsOne(t *testing.T) {
 	log := testlog.New()
-	handler, _ := memoryWebhook(t, inboxstore.WebhookConfig{
+	handler, _ := newWebhook(t, inboxstore.WebhookConfig{
 		Consumers: []string{"billing"},
 		Verify:    trustAll,
 		IDHeader:  "Webhook-Id",

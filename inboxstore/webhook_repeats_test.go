@@ -11,13 +11,12 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestE12_WebhookSummarizesAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := testlog.New()
-		webhook, err := inboxstore.Webhook(unavailableStore{inboxstore.NewMemory(uow.NewMemory())},
+		webhook, err := inboxstore.Webhook(unavailableStore{newStore(t)},
 			inboxstore.WebhookConfig{Consumers: []string{"billing"}, Verify: trustAll, IDHeader: "Webhook-Id", Logger: log})
 		require.NoError(t, err)
 

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestB1_WebhookCallsRespondAfterTheCommit(t *testing.T) {
@@ -26,7 +25,7 @@ func TestB1_WebhookCallsRespondAfterTheCommit(t *testing.T) {
 		w.WriteHeader(http.StatusAccepted)
 		_, _ = w.Write(body)
 	}
-	handler, store := memoryWebhook(t, config)
+	handler, store := newWebhook(t, config)
 
 	for _, request := range []string{"new", "duplicate"} {
 		response := serve(handler, postRequest("a=1 b=2"))
@@ -47,8 +46,8 @@ func TestB1_WebhookNeverCallsRespondForAFailure(t *testing.T) {
 	}
 	config.Respond = func(http.ResponseWriter, *http.Request, []byte) { t.Error("Respond was called") }
 
-	handler, store := memoryWebhook(t, config)
-	down, err := inboxstore.Webhook(unavailableStore{store.Memory}, config)
+	handler, store := newWebhook(t, config)
+	down, err := inboxstore.Webhook(unavailableStore{store.Store}, config)
 	require.NoError(t, err)
 
 	assert.Equal(t, http.StatusUnauthorized, serve(handler, postRequest("forged=1")).Code)
@@ -69,7 +68,7 @@ func TestB1_WebhookAnswersOnlyAVerifiedChallenge(t *testing.T) {
 	config.Respond = func(w http.ResponseWriter, _ *http.Request, body []byte) { _, _ = w.Write(body) }
 
 	// Any attempt to store the challenge would fail with 503.
-	handler, err := inboxstore.Webhook(unavailableStore{inboxstore.NewMemory(uow.NewMemory())}, config)
+	handler, err := inboxstore.Webhook(unavailableStore{newStore(t)}, config)
 	require.NoError(t, err)
 
 	forged := serve(handler, postRequest("challenge"))

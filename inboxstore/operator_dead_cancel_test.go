@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -28,20 +29,20 @@ func (b *observedBeginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.C
 }
 
 // A replay whose transaction rolls back must leave the message dead. Otherwise the message would be lost.
-func TestB10_MemoryChangesNothingIfAReplayIsCanceled(t *testing.T) {
-	commands := map[string]func(context.Context, *inboxstore.Memory, int64) (inboxstore.Changed, error){
-		"EditDead": func(ctx context.Context, store *inboxstore.Memory, seq int64) (inboxstore.Changed, error) {
+func TestB10_CanceledReplayChangesNothing(t *testing.T) {
+	commands := map[string]func(context.Context, *inboxstore.Store, int64) (inboxstore.Changed, error){
+		"EditDead": func(ctx context.Context, store *inboxstore.Store, seq int64) (inboxstore.Changed, error) {
 			return store.EditDead(ctx, seq, inbox.Edit{Payload: []byte("corrected"), By: "ann"})
 		},
-		"ReplayDead": func(ctx context.Context, store *inboxstore.Memory, seq int64) (inboxstore.Changed, error) {
+		"ReplayDead": func(ctx context.Context, store *inboxstore.Store, seq int64) (inboxstore.Changed, error) {
 			return store.ReplayDead(ctx, seq)
 		},
 	}
 
 	for name, command := range commands {
 		t.Run(name, func(t *testing.T) {
-			beginner := &observedBeginner{Beginner: uow.SQL(openEmpty(t)), afterBegin: func() {}}
-			store := inboxstore.NewMemory(uow.New(beginner, dialect.SQLite))
+			beginner := &observedBeginner{Beginner: uow.SQL(testdb.New(t).DB), afterBegin: func() {}}
+			store := inboxstore.New(uow.New(beginner, dialect.SQLite))
 
 			dead := inbox.Dead{Consumer: "billing", MessageID: "m", Payload: []byte("original"), Error: "no rate"}
 			require.NoError(t, inboxtest.Protocol(store).Bury(t.Context(), dead))

@@ -12,11 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestF9_MemoryCountsTheMessagesThatSpoilARebuild(t *testing.T) {
-	store := inboxstore.NewMemory(uow.NewMemory())
+func TestF9_StoredCountsTheMessagesThatSpoilARebuild(t *testing.T) {
+	store := newStore(t)
 	ctx := t.Context()
 
 	dead := inbox.Dead{Consumer: "timeline", MessageID: "dead", Topic: "orders", Error: "bug"}
