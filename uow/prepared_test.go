@@ -269,8 +269,8 @@ func TestA4_LookReadsOutsideOfAnyTransaction(t *testing.T) {
 	_, err := backend.Of(work).Look(t.Context(), `SELECT absent FROM effects WHERE name = ?`, "there")
 	require.ErrorContains(t, err, "no such column")
 
-	for _, blind := range []*uow.UnitOfWork{uow.NewMemory(), uow.New(uow.SQL(db, uow.Unprepared()), dialect.SQLite)} {
-		_, err := backend.Of(blind).Look(t.Context(), query, "there")
+	for _, blind := range []uow.Beginner{minimalBeginner{uow.SQL(db)}, uow.SQL(db, uow.Unprepared())} {
+		_, err := backend.Of(uow.New(blind, dialect.SQLite)).Look(t.Context(), query, "there")
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 	}
 

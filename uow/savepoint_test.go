@@ -52,7 +52,7 @@ func TestA16_FailedJoinInsideAFailedPart(t *testing.T) {
 func TestC9_HookThatPanics(t *testing.T) {
 	called := 0
 	require.PanicsWithValue(t, "hook", func() {
-		_ = uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
+		_ = openWork(t).Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, uow.AfterCommit(ctx, func() { called++ }))
 			require.NoError(t, uow.AfterCommit(ctx, func() { panic("hook") }))
 			return uow.AfterCommit(ctx, func() { called++ })
@@ -64,7 +64,7 @@ func TestC9_HookThatPanics(t *testing.T) {
 
 // Using a context after its unit of work has ended returns ErrEnded.
 func TestA3_ContextKeptAfterTheEnd(t *testing.T) {
-	work := uow.NewMemory()
+	work := openWork(t)
 	var kept context.Context
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { kept = ctx; return nil }))
 

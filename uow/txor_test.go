@@ -14,6 +14,7 @@ import (
 func TestTxOr(t *testing.T) {
 	db := open(t)
 	work := uow.New(uow.SQLX(db), dialect.SQLite)
+	other := openWork(t)
 	write := func(ctx context.Context) error {
 		on, err := uow.TxOr[sqlx.ExtContext](ctx, work, db)
 		if err == nil {
@@ -28,13 +29,13 @@ func TestTxOr(t *testing.T) {
 	require.ErrorIs(t, work.Do(t.Context(), func(ctx context.Context) error {
 		ended = ctx
 		require.NoError(t, write(ctx))
-		require.NoError(t, uow.NewMemory().Do(ctx, write), "inside another unit of work")
+		require.NoError(t, other.Do(ctx, write), "inside another unit of work")
 		_, err := uow.TxOr[interface{ Ping() error }](ctx, work, db)
 		require.ErrorIs(t, err, uow.ErrWrongType)
 		return errPlanned
 	}), errPlanned)
 	require.ErrorIs(t, write(ended), uow.ErrEnded)
-	require.ErrorIs(t, uow.NewMemory().Do(t.Context(), write), uow.ErrNoTransaction)
+	require.ErrorIs(t, other.Do(t.Context(), write), uow.ErrNoTransaction)
 	require.Equal(t, 1, count(t, db))
 
 	require.NoError(t, write(uow.Detach(ended)))

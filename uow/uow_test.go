@@ -44,6 +44,12 @@ func open(t *testing.T) *sqlx.DB {
 	return db
 }
 
+// minimalBeginner hides the optional interfaces of a Beginner.
+type minimalBeginner struct{ uow.Beginner }
+
+// openWork returns a unit of work on a new database.
+func openWork(t *testing.T) *uow.UnitOfWork { return uow.New(uow.SQLX(open(t)), dialect.SQLite) }
+
 func count(t *testing.T, db *sqlx.DB) (n int) {
 	require.NoError(t, db.Get(&n, `SELECT count(*) FROM effects`))
 	return n
@@ -168,11 +174,11 @@ func TestD4_FaultsAreReportedAtOnce(t *testing.T) {
 		require.Error(t, work.Join(t.Context(), &sql.Tx{}, func(context.Context) error { t.Error("ran"); return nil }))
 	}
 
-	require.NoError(t, uow.NewMemory().WithIsolation(sql.LevelSerializable).Validate())
+	require.NoError(t, openWork(t).WithIsolation(sql.LevelSerializable).Validate())
 }
 
 func TestA8_A19_ClassOfAnError(t *testing.T) {
-	work := uow.NewMemory()
+	work := openWork(t)
 	lost := &uow.OpError{Op: "commit", Err: driver.ErrBadConn, Work: work}
 	require.ErrorIs(t, lost, uow.ErrOutcomeUnknown)
 	require.ErrorIs(t, lost, driver.ErrBadConn)
@@ -180,7 +186,7 @@ func TestA8_A19_ClassOfAnError(t *testing.T) {
 	require.NotErrorIs(t, &uow.OpError{Op: "rollback", Err: driver.ErrBadConn}, uow.ErrOutcomeUnknown, "nothing was committed")
 	require.NotErrorIs(t, &uow.OpError{Op: "commit", Err: errPlanned}, uow.ErrOutcomeUnknown, "the server has answered")
 	require.Equal(t, dialect.Other, work.Class(&uow.OpError{Op: "commit", Err: errPlanned}))
-	require.Equal(t, dialect.Other, uow.NewMemory().Class(lost), "another database's")
+	require.Equal(t, dialect.Other, openWork(t).Class(lost), "another database's")
 	require.Equal(t, dialect.Other, work.Class(io.EOF), "a function's own network error")
 	require.Equal(t, dialect.Other, work.Class(nil))
 }
@@ -206,7 +212,7 @@ func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
 		}
 	}
 
-	for _, work := range []*uow.UnitOfWork{uow.New(uow.SQLX(open(t)), dialect.SQLite), uow.NewMemory()} {
+	for _, work := range []*uow.UnitOfWork{openWork(t), uow.New(minimalBeginner{uow.SQLX(open(t))}, dialect.SQLite)} {
 		for _, r := range testutil.CallEveryMethod(t.Context(), work) {
 			require.Nil(t, r.Panicked, r.Method)
 		}

@@ -8,11 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestGoroutineInUnitOfWork(t *testing.T) {
-	work := uow.NewMemory()
+	work := fake.NewUnitOfWork()
 	do := func(t *testing.T, ctx context.Context, fn func(context.Context)) {
 		assert.NoError(t, work.Do(ctx, func(ctx context.Context) error {
 			fn(ctx)
@@ -40,7 +41,7 @@ func TestGoroutineInUnitOfWork(t *testing.T) {
 			})
 		}},
 		"in a hook inside another callback": {want: false, run: func(t *testing.T, check func()) {
-			assert.NoError(t, uow.NewMemory().Do(t.Context(), func(outer context.Context) error {
+			assert.NoError(t, fake.NewUnitOfWork().Do(t.Context(), func(outer context.Context) error {
 				do(t, outer, func(ctx context.Context) { assert.NoError(t, uow.AfterCommit(ctx, check)) })
 				return nil
 			}))
