@@ -6,7 +6,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/internal/claimtest"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var claimDatabases = []database{
@@ -23,8 +22,6 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 			claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
 		})
 	}
-
-	t.Run("memory", func(t *testing.T) { claimtest.Bytes(t, outboxstore.NewMemory(uow.NewMemory())) })
 }
 
 func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {

@@ -5,7 +5,7 @@
 //	func TestInbox(t *testing.T) {
 //		storetest.Inbox(t, storetest.InboxHarness{
 //			New:      newStore,
-//			Features: storetest.Features{SQL: true},
+//			Features: storetest.Features{DeferredKeys: true},
 //		})
 //	}
 //

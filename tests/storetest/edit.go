@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -160,6 +161,11 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 	require.ElementsMatch(t, []string{"first", "second"}, originals)
 }
 
+// consumerLister is a store that can list the consumers that have stored messages.
+type consumerLister interface {
+	StoredConsumers(ctx context.Context) ([]string, error)
+}
+
 // A consumer name may resemble the suffix that marks the original of an edited message. That
 // consumer's messages must still be treated as ordinary messages.
 func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
@@ -172,20 +178,15 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name},
 			"retrying in consumer "+name+" (#N), next attempt due at T; failed once: no rate")
 
-		s, ok := store.(*inboxstore.Store)
-		if !ok {
-			continue
-		}
-
-		changed, err := s.GiveUpAll(t.Context(), inboxstore.DeadFilter{Consumer: name})
+		changed, err := store.(retryQueueOperator).GiveUpAll(t.Context(), inboxstore.DeadFilter{Consumer: name})
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
 
-		dead, err := s.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
+		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
 		require.NoError(t, err)
 		require.Len(t, dead, 1)
 
-		names, err := s.StoredConsumers(t.Context())
+		names, err := store.(consumerLister).StoredConsumers(t.Context())
 		require.NoError(t, err)
 		require.Contains(t, names, "billing (as it was before 2026)")
 	}

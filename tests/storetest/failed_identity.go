@@ -18,9 +18,8 @@ import (
 // failedIdentity checks the retrying, blocked and dead rows of messages that share an ID.
 func failedIdentity(t *testing.T, h StoredHarness) {
 	tests := []struct {
-		name    string
-		run     func(*testing.T, *storedBench)
-		onlySQL bool
+		name string
+		run  func(*testing.T, *storedBench)
 	}{
 		{name: "ConflictWithAProcessedOrAcceptedID", run: conflictWithAProcessedOrAcceptedID},
 		{name: "EstimatedKeyLeavesTheConflictToTheRetry", run: estimatedKeyLeavesTheConflictToTheRetry},
@@ -35,14 +34,12 @@ func failedIdentity(t *testing.T, h StoredHarness) {
 		{name: "MustRunFollowsItsMessage", run: mustRunFollowsItsMessage},
 		{name: "StoredMessageMustRunAfterFail", run: storedMessageMustRunAfterFail},
 		{name: "ConflictWithAnErasedIDIsNotStored", run: conflictWithAnErasedIDIsNotStored},
-		{name: "GiveUpOfATakenIDUsesAReusedID", run: giveUpOfATakenIDUsesAReusedID, onlySQL: true},
+		{name: "GiveUpOfATakenIDUsesAReusedID", run: giveUpOfATakenIDUsesAReusedID},
 		{name: "RowWithoutADigestIsJudgedByItsPayload", run: rowWithoutADigestIsJudgedByItsPayload},
 	}
 
 	for _, test := range tests {
-		if h.Features.SQL || !test.onlySQL {
-			t.Run(test.name, func(t *testing.T) { test.run(t, newStoredBench(t, h.New, h.Features)) })
-		}
+		t.Run(test.name, func(t *testing.T) { test.run(t, newStoredBench(t, h.New, h.Features)) })
 	}
 }
 
@@ -267,10 +264,7 @@ func retryOutlivesADifferentMessage(t *testing.T, b *storedBench) {
 	failing, err := b.StoredStore.(DeadLetters).Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, failing, 1)
-
-	if _, canList := b.StoredStore.(retryQueueOperator); canList {
-		require.Len(t, b.waiting(t, inboxstore.DeadFilter{}), 2)
-	}
+	require.Len(t, b.waiting(t, inboxstore.DeadFilter{}), 2)
 }
 
 // An accepted message dies beside the retry of a different message, which then dies too.

@@ -95,11 +95,9 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 	})
 
 	t.Run("messages are listed by group", func(t *testing.T) {
-		if s, ok := store.(*inboxstore.Store); ok {
-			waiting, err := s.ListWaiting(t.Context(), inboxstore.DeadFilter{Group: group})
-			require.NoError(t, err)
-			require.Len(t, waiting, 1)
-		}
+		waiting, err := store.(retryQueueOperator).ListWaiting(t.Context(), inboxstore.DeadFilter{Group: group})
+		require.NoError(t, err)
+		require.Len(t, waiting, 1)
 
 		failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Group: "no customer #"})
 		require.NoError(t, err)

@@ -5,23 +5,18 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Features describes the database under test. The suites use it to select subtests and expected
-// results. The zero value describes an in-memory store.
+// results.
 type Features struct {
-	// SQL indicates that transactions can execute SQL statements. If it is false, the suites record
-	// the handlers' writes in memory.
-	SQL bool
 	// SingleConnection indicates that the pool has only one connection. [UnitOfWork], [Inbox] and
 	// [Leased] then omit the checks that need two concurrent transactions. The remaining checks
 	// show that one connection is enough. [Outbox] and [Stored] ignore this field.
@@ -83,9 +78,6 @@ func retryAfter(delay time.Duration) func(attempts int) time.Duration {
 type bench struct {
 	Features
 	work *uow.UnitOfWork
-
-	mu   sync.Mutex
-	done []string // committed effects, if Features.SQL is false
 }
 
 func newBench(t *testing.T, work *uow.UnitOfWork, f Features) *bench {
@@ -93,10 +85,8 @@ func newBench(t *testing.T, work *uow.UnitOfWork, f Features) *bench {
 	require.NoError(t, work.Validate())
 
 	b := &bench{Features: f, work: work}
-	if f.SQL {
-		b.do(t, `CREATE TABLE storetest_effects (name varchar(2000) NOT NULL)`)
-		b.do(t, `CREATE TABLE storetest_unique (name varchar(40) NOT NULL PRIMARY KEY)`)
-	}
+	b.do(t, `CREATE TABLE storetest_effects (name varchar(2000) NOT NULL)`)
+	b.do(t, `CREATE TABLE storetest_unique (name varchar(40) NOT NULL PRIMARY KEY)`)
 	return b
 }
 
@@ -147,39 +137,24 @@ func query[T any](ctx context.Context, work *uow.UnitOfWork, statement string) (
 // is hex-encoded, so that the statement needs no placeholders and works with any character
 // encoding.
 func (b *bench) effect(ctx context.Context, name string) error {
-	if b.SQL {
-		encoded := hex.EncodeToString([]byte(name))
-		return b.exec(ctx, fmt.Sprintf(`INSERT INTO storetest_effects (name) VALUES ('%s')`, encoded))
-	}
-
-	return backend.Of(b.work).AfterEnd(ctx, func(committed bool) {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if committed {
-			b.done = append(b.done, name)
-		}
-	})
+	encoded := hex.EncodeToString([]byte(name))
+	return b.exec(ctx, fmt.Sprintf(`INSERT INTO storetest_effects (name) VALUES ('%s')`, encoded))
 }
 
 // effects returns how many times each effect was committed.
 func (b *bench) effects(t *testing.T) map[string]int {
 	t.Helper()
 
-	b.mu.Lock()
-	names := append([]string(nil), b.done...)
-	b.mu.Unlock()
-
-	if b.SQL {
-		require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
-			coded, err := query[string](ctx, b.work, `SELECT name FROM storetest_effects`)
-			for _, c := range coded {
-				name, err := hex.DecodeString(c)
-				require.NoError(t, err)
-				names = append(names, string(name))
-			}
-			return err
-		}, uow.At(sql.LevelDefault)))
-	}
+	var names []string
+	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
+		coded, err := query[string](ctx, b.work, `SELECT name FROM storetest_effects`)
+		for _, c := range coded {
+			name, err := hex.DecodeString(c)
+			require.NoError(t, err)
+			names = append(names, string(name))
+		}
+		return err
+	}, uow.At(sql.LevelDefault)))
 
 	count := map[string]int{}
 	for _, name := range names {

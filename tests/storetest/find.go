@@ -305,19 +305,17 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 			return len(found) == 1 && found[0].State == inbox.StateHandled
 		})
 
-		if _, ok := store.(*inboxstore.Store); ok { // only the SQL store retains payloads after the inbox row is purged
-			testutil.EventuallyNoError(t, "the purge of the inbox row", func() error {
-				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
-				require.NoError(t, err)
+		testutil.EventuallyNoError(t, "the purge of the inbox row", func() error {
+			_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, purgeLimit)
+			require.NoError(t, err)
 
-				return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool {
-					return found[0].Seq != 0
-				})
-			}, patiently)
+			return checkFindings(t, store, "accepted", func(found []inbox.Finding) bool {
+				return found[0].Seq != 0
+			})
+		}, patiently)
 
-			requireFound(t, store, inbox.Lookup{MessageID: "accepted"},
-				"processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
-		}
+		requireFound(t, store, inbox.Lookup{MessageID: "accepted"},
+			"processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
 	})
 
 	t.Run("invalid lookup", func(t *testing.T) {

@@ -41,14 +41,9 @@ func runDigestCases(t *testing.T, h FindHarness) {
 		"ErasureByTenantSparesTheOtherMessage":    erasureByTenantSparesTheOtherMessage,
 		"ErasureDeletesIDsWithAHash":              erasureDeletesIDsWithAHash,
 		"ErasureKeepsAReusedRowThatIsNeeded":      erasureKeepsAReusedRowThatIsNeeded,
-	}
-
-	// A Memory has no renames, throttled consumers or rows of earlier releases.
-	in, _ := h.New(t)
-	if bench := (digestBench{store: in.(operatedInbox)}); bench.isSQL() {
-		cases["ErasureReachesTheFormerName"] = erasureReachesTheFormerName
-		cases["ErasureReachesTheIntake"] = erasureReachesTheIntake
-		cases["PurgeSuppliesMissingDigests"] = purgeSuppliesMissingDigests
+		"ErasureReachesTheFormerName":             erasureReachesTheFormerName,
+		"ErasureReachesTheIntake":                 erasureReachesTheIntake,
+		"PurgeSuppliesMissingDigests":             purgeSuppliesMissingDigests,
 	}
 
 	for name, test := range cases {
@@ -216,17 +211,9 @@ func (b digestBench) deadPayloads(t *testing.T) (payloads []string) {
 	return payloads
 }
 
-func (b digestBench) isSQL() bool {
-	_, isSQL := b.store.(*inboxstore.Store)
-	return isSQL
-}
-
-// removeStoredDigests makes the stored rows look like those of an earlier release. A Memory has no such rows.
+// removeStoredDigests makes the stored rows look like those of an earlier release.
 func (b digestBench) removeStoredDigests(t *testing.T) {
 	t.Helper()
-	if !b.isSQL() {
-		return
-	}
 
 	work := b.store.UnitOfWork()
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -239,7 +226,7 @@ func (b digestBench) removeStoredDigests(t *testing.T) {
 	}))
 }
 
-// idsWithDigest returns the ID of each row of a SQL store that has a digest.
+// idsWithDigest returns the ID of each row that has a digest.
 func (b digestBench) idsWithDigest(t *testing.T) (ids []string) {
 	t.Helper()
 	work := b.store.UnitOfWork()
@@ -437,9 +424,7 @@ func erasureRemovesEveryDigest(t *testing.T, b digestBench) {
 			_, err := b.store.Erase(t.Context(), erasureOf(m))
 			require.NoError(t, err, m.id)
 
-			if b.isSQL() {
-				require.Equal(t, []string{bystander.id}, b.idsWithDigest(t), m.id)
-			}
+			require.Equal(t, []string{bystander.id}, b.idsWithDigest(t), m.id)
 
 			resent := sent{id: m.id, payload: "encoded differently", tenant: m.tenant}
 			require.False(t, b.isConflict(t, resent.key()), m.id)
@@ -496,9 +481,6 @@ func erasureByTenantSparesTheOtherMessage(t *testing.T, b digestBench) {
 func (b digestBench) requireNoTrace(t *testing.T, id string) {
 	t.Helper()
 	require.Empty(t, b.states(t, id), id)
-	if !b.isSQL() {
-		return
-	}
 
 	work := b.store.UnitOfWork()
 	names := work.Dialect().Names()
@@ -548,16 +530,11 @@ func erasureDeletesIDsWithAHash(t *testing.T, b digestBench) {
 				erasure = inbox.Erasure{Tenant: first.tenant}
 			}
 
-			// A Memory does not keep the UUID of a replayed message, from which it would learn the original ID.
-			isKnown := b.isSQL() || selection == "ID" || state != "edited"
-
 			_, err := b.store.Erase(t.Context(), erasure)
 			require.NoError(t, err)
 
 			require.ErrorIs(t, b.buryAsConflict(t.Context(), second), delivery.ErrDuplicate)
-			if isKnown {
-				b.requireNoTrace(t, rowID)
-			}
+			b.requireNoTrace(t, rowID)
 		}
 	}
 

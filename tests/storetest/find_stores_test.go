@@ -21,7 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestFind(t *testing.T) {
@@ -48,13 +47,6 @@ func TestFind(t *testing.T) {
 			})
 		})
 	}
-
-	t.Run("memory", func(t *testing.T) {
-		storetest.Find(t, storetest.FindHarness{New: func(testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {
-			work := uow.NewMemory()
-			return inboxstore.NewMemory(work), outboxstore.NewMemory(work)
-		}})
-	})
 }
 
 // adapted overlays an application's SQL files on those of a built-in dialect.

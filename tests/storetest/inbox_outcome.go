@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/uowapi"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -89,7 +90,7 @@ func noTransaction(t *testing.T, b *inboxBench) {
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 
 	// The store does not use the transaction of a different unit of work.
-	require.NoError(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
+	require.NoError(t, fake.NewUnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.store.TryBegin(ctx, keyFor("m"))
 		require.ErrorIs(t, err, uow.ErrNoTransaction)
 		return nil

@@ -117,11 +117,7 @@ func deadOutlivesFailureCount(t *testing.T, b *inboxBench) {
 // requireInvariant does not report effects without a row.
 func (b *bench) forgetEffects(t *testing.T) {
 	t.Helper()
-	if b.SQL {
-		b.do(t, `DELETE FROM storetest_effects`)
-	} else {
-		b.done = nil
-	}
+	b.do(t, `DELETE FROM storetest_effects`)
 }
 
 func purgeUnderWay(t *testing.T, b *inboxBench) {

@@ -239,11 +239,12 @@ func knownIDsOfAppend(t *testing.T, h OutboxHarness) {
 	run("Edited", originalOfAnEditedRowIsADuplicate)
 
 	run("OtherMessagesAreStored", func(t *testing.T, b *outboxBench, own sender) {
-		senders := map[string]sender{"AppendOwn": own, "Append": b.inTransaction(t, appending(b.Append))}
-		if b.SQL {
-			senders["AppendTx"] = b.inTransaction(t, appending(func(ctx context.Context, e ...outboxstore.Envelope) ([]outboxstore.Result, error) {
+		senders := map[string]sender{
+			"AppendOwn": own,
+			"Append":    b.inTransaction(t, appending(b.Append)),
+			"AppendTx": b.inTransaction(t, appending(func(ctx context.Context, e ...outboxstore.Envelope) ([]outboxstore.Result, error) {
 				return b.OutboxStore.(TxAppender).AppendTx(t.Context(), b.nativeTx(t, ctx), e...)
-			}))
+			})),
 		}
 		conflictSparesTheOtherMessages(t, senders)
 	})

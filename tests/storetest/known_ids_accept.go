@@ -35,11 +35,12 @@ func knownIDsOfAccept(t *testing.T, h StoredHarness) {
 	})
 
 	run("OtherMessagesAreStored", func(t *testing.T, b *storedBench, own sender) {
-		senders := map[string]sender{"AcceptOwn": own, "Accept": b.inTransaction(t, accepting(b.Accept))}
-		if b.SQL {
-			senders["AcceptTx"] = b.inTransaction(t, accepting(func(ctx context.Context, e ...inboxstore.Envelope) ([]inboxstore.Result, error) {
+		senders := map[string]sender{
+			"AcceptOwn": own,
+			"Accept":    b.inTransaction(t, accepting(b.Accept)),
+			"AcceptTx": b.inTransaction(t, accepting(func(ctx context.Context, e ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 				return b.StoredStore.(TxAcceptor).AcceptTx(t.Context(), b.nativeTx(t, ctx), e...)
-			}))
+			})),
 		}
 		conflictSparesTheOtherMessages(t, senders)
 	})
@@ -51,14 +52,11 @@ func knownIDsOfAccept(t *testing.T, h StoredHarness) {
 	run("Edited", editedMessageIsComparedAsItArrived)
 	run("DuplicateOfADeadMessage", duplicateOfADeadMessageMustRun)
 	run("IDOfADeadMessage", deadMessageMovesAside)
-
-	if h.Features.SQL {
-		run("NoDigest", rowsWithoutADigestAreComparedByPayload)
-		run("NoDigestAndEdited", editedRowWithoutADigestMatchesAnything)
-		run("NoDigestAndDead", deadRowWithoutADigestMovesAside)
-		run("FormerName", messageOfTheFormerNameIsCompared)
-		run("FinishedRowIsReplaced", newMessageInheritsNoMustRun)
-	}
+	run("NoDigest", rowsWithoutADigestAreComparedByPayload)
+	run("NoDigestAndEdited", editedRowWithoutADigestMatchesAnything)
+	run("NoDigestAndDead", deadRowWithoutADigestMovesAside)
+	run("FormerName", messageOfTheFormerNameIsCompared)
+	run("FinishedRowIsReplaced", newMessageInheritsNoMustRun)
 }
 
 // order returns a message with the ID "a".
@@ -153,10 +151,8 @@ func retryIsCompared(t *testing.T, b *storedBench, send sender) {
 	b.postpone(t, t.Context(), failed, never)
 	send.requireKnown(t)
 
-	if b.SQL {
-		b.clearDigests(t)
-		send.requireKnown(t)
-	}
+	b.clearDigests(t)
+	send.requireKnown(t)
 
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 }

@@ -22,13 +22,4 @@ func TestLeased(t *testing.T) {
 			})
 		})
 	}
-
-	// A17: the in-memory store gives the same guarantees.
-	t.Run("memory", func(t *testing.T) {
-		t.Parallel()
-		storetest.Leased(t, storetest.LeasedHarness{New: func(testing.TB) (*uow.UnitOfWork, storetest.LeasedStore) {
-			work := uow.NewMemory()
-			return work, inboxstore.NewMemory(work)
-		}})
-	})
 }

@@ -38,7 +38,7 @@ type OutboxStore interface {
 }
 
 // TxAppender is an outbox store that can append messages in a transaction that the caller owns. An
-// [OutboxStore] must implement it if Features.SQL is true.
+// [OutboxStore] must implement it.
 type TxAppender interface {
 	AppendTx(ctx context.Context, tx any, envelopes ...outboxstore.Envelope) ([]outboxstore.Result, error)
 }
@@ -46,7 +46,7 @@ type TxAppender interface {
 // OutboxHarness creates the stores that [Outbox] tests.
 type OutboxHarness struct {
 	// New returns two stores that share a new, empty database. The second simulates another
-	// process. For an in-memory store, both results may be the same value.
+	// process.
 	New func(t testing.TB) (store, second OutboxStore)
 	// Impatient is like New, but the second store's lock wait timeout is [ShortWait]. If Impatient
 	// is nil, the timeout is not tested.
@@ -81,7 +81,7 @@ func Outbox(t *testing.T, h OutboxHarness) {
 			run:  lockTimeoutOfTheTransactionIsUntouched,
 			omit: !h.Features.LockTimeout,
 		},
-		{name: "B2_CallersTransactionIsJoined", run: callersTransactionIsJoined, omit: !h.Features.SQL},
+		{name: "B2_CallersTransactionIsJoined", run: callersTransactionIsJoined},
 		{
 			name: "B2_OwnTransactionWhateverTheContextCarries",
 			run:  ownTransactionWhateverTheContextCarries,
@@ -101,17 +101,13 @@ func Outbox(t *testing.T, h OutboxHarness) {
 		{name: "C4_RenewKeepsOthersAway", run: renewKeepsOthersAway},
 		{name: "C4_WriteBackOutlivesTheCallersContext", run: writeBackOutlivesTheCallersContext},
 		{name: "C3_RowThatIsCommittedLateIsPublished", run: rowThatIsCommittedLateIsPublished, omit: singleWriter},
-		{name: "C3_NothingIsOpenWhilePublishing", run: nothingIsOpenWhilePublishing, omit: !h.Features.SQL},
+		{name: "C3_NothingIsOpenWhilePublishing", run: nothingIsOpenWhilePublishing},
 		{name: "C4_RunOnceRenewsBetweenMessages", run: runOnceRenewsBetweenMessages},
 		{name: "C4_RowWhoseLeaseRanOutIsNotPublished", run: rowWhoseLeaseRanOutIsNotPublished},
 		{name: "C4_LeaseIsRenewedWhilePublishingAndNoLonger", run: leaseIsRenewedWhilePublishingAndNoLonger},
 		{name: "C5_RejectionsMakeARowDeadAndClaimsDoNot", run: rejectionsMakeARowDeadAndClaimsDoNot},
-		{
-			name: "C5_RowThatCannotBeDecodedComesWithItsFault",
-			run:  rowThatCannotBeDecodedComesWithItsFault,
-			omit: !h.Features.SQL,
-		},
-		{name: "C5_UndecodableRowDiesAlone", run: undecodableRowDiesAlone, omit: !h.Features.SQL},
+		{name: "C5_RowThatCannotBeDecodedComesWithItsFault", run: rowThatCannotBeDecodedComesWithItsFault},
+		{name: "C5_UndecodableRowDiesAlone", run: undecodableRowDiesAlone},
 		{name: "C5_RequeuedRowIsPublished", run: requeuedRowIsPublished},
 		{name: "C5_RequeueAndDiscardTouchDeadRowsOnly", run: requeueAndDiscardTouchDeadRowsOnly},
 		{name: "C5_ListByEveryField", run: listByEveryField},
@@ -132,7 +128,7 @@ func Outbox(t *testing.T, h OutboxHarness) {
 		{name: "C7_KeysStayInOrderUnderFailures", run: keysStayInOrderUnderFailures},
 		{name: "C9_CommitWakes", run: commitWakes},
 		{name: "C9_CommitWakesTheForwarderAtOnce", run: commitWakesTheForwarderAtOnce},
-		{name: "C9_OtherProcessesPoll", run: otherProcessesPoll, omit: !h.Features.SQL},
+		{name: "C9_OtherProcessesPoll", run: otherProcessesPoll},
 		{name: "C10_RunOncePublishesOneBatchInOrder", run: runOncePublishesOneBatchInOrder},
 		{name: "C10_CancellationStopsBeforeTheNextMessage", run: cancellationStopsBeforeTheNextMessage},
 		{name: "C10_PanicGoesOnAfterTheOthersAreWrittenBack", run: panicGoesOnAfterTheOthersAreWrittenBack},
@@ -151,7 +147,7 @@ func Outbox(t *testing.T, h OutboxHarness) {
 		{name: "C13_ExcludedRowBlocksItsKey", run: excludedRowBlocksItsKey},
 		{name: "C13_ClaimPassesExcludedRows", run: claimPassesExcludedRows},
 		{name: "C13_ForwardersShareKeysInOrder", run: forwardersShareKeysInOrder},
-		{name: "A14_CheckNamesTheRemedy", run: checkNamesTheRemedy, omit: !h.Features.SQL || h.Features.Restricted},
+		{name: "A14_CheckNamesTheRemedy", run: checkNamesTheRemedy, omit: h.Features.Restricted},
 		{name: "A19_DatabaseOutageIsSurvived", run: databaseOutageIsSurvived},
 		{name: "D5_RunMayBeStoppedBeforeItStartsAndStartedAgain", run: runMayBeStoppedBeforeItStartsAndStartedAgain},
 		{name: "D6_MessageArrivesAsItWasSent", run: messageArrivesAsItWasSent},
@@ -224,15 +220,6 @@ func (b *outboxBench) claimUpTo(t testing.TB, limit int) []outboxstore.Claimed {
 	claimed, err := b.Claim(context.Background(), claimRequest(limit))
 	require.NoError(t, err)
 	return claimed
-}
-
-// claimAsMemory claims messages while the caller has a transaction open. On a SQL store that could
-// block, so it claims nothing and returns nil there.
-func (b *outboxBench) claimAsMemory(t testing.TB) []outboxstore.Claimed {
-	if b.SQL {
-		return nil
-	}
-	return b.claimUpTo(t, 10)
 }
 
 // stats returns the number of rows in each state, without the age of the oldest row.

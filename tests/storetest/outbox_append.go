@@ -33,7 +33,6 @@ func rollbackLeavesNothing(t *testing.T, b *outboxBench) {
 	err := b.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Append(ctx, envelope("a"))
 		require.NoError(t, err)
-		assert.Empty(t, b.claimAsMemory(t), "an uncommitted row cannot be claimed")
 		return errUndo
 	})
 	require.ErrorIs(t, err, errUndo)

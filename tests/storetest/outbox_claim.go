@@ -211,7 +211,7 @@ func (b *bench) requireClaimStopsAtAGap(
 	require.Equal(t, []string{"1", "x", "y"}, ids(second),
 		"2 is leased, so 3 waits and does not count toward the limit")
 
-	if !b.SQL || b.SingleWriter {
+	if b.SingleWriter {
 		return
 	}
 

@@ -115,10 +115,8 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, stats)
 	assert.Equal(t, outboxstore.AlreadyEnqueued, b.add(t, envelope("a"))[0].Outcome)
 
-	if b.SQL {
-		assert.Equal(t, 1, b.countRows(t,
-			"state = 'dead' AND rejections = 3 AND attempt = 13 AND length(last_error) BETWEEN 2000 AND 2052"))
-	}
+	assert.Equal(t, 1, b.countRows(t,
+		"state = 'dead' AND rejections = 3 AND attempt = 13 AND length(last_error) BETWEEN 2000 AND 2052"))
 }
 
 func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {

@@ -247,10 +247,8 @@ func panicGoesOnAfterTheOthersAreWrittenBack(t *testing.T, b *outboxBench) {
 	assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1}, b.stats(t))
 	assert.Equal(t, []string{"rest"}, ids(b.claimUpTo(t, 10)), "the key is closed until the lease expires")
 
-	if b.SQL {
-		assert.Equal(t, 1, b.countRows(t, "message_id = 'bomb' AND rejections = 1 AND state = 'leased'"))
-		assert.Equal(t, 1, b.countRows(t, "message_id = 'done' AND state = 'forwarded'"))
-	}
+	assert.Equal(t, 1, b.countRows(t, "message_id = 'bomb' AND rejections = 1 AND state = 'leased'"))
+	assert.Equal(t, 1, b.countRows(t, "message_id = 'done' AND state = 'forwarded'"))
 }
 
 // A machine that stalls for longer than the lease legitimately loses it. In that case the test is

@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestOutbox(t *testing.T) {
@@ -38,19 +37,4 @@ func TestOutbox(t *testing.T) {
 			storetest.Outbox(t, h)
 		})
 	}
-
-	t.Run("memory", func(t *testing.T) {
-		t.Parallel()
-
-		storetest.Outbox(t, storetest.OutboxHarness{
-			New: func(testing.TB) (store, second storetest.OutboxStore) {
-				m := outboxstore.NewMemory(uow.NewMemory(), outboxstore.LockWait(storetest.LongWait))
-				return m, m
-			},
-			Impatient: func(testing.TB) (store, second storetest.OutboxStore) {
-				m := outboxstore.NewMemory(uow.NewMemory(), outboxstore.LockWait(storetest.ShortWait))
-				return m, m
-			},
-		})
-	})
 }

@@ -34,8 +34,7 @@ func (b *outboxBench) skipWithoutTopicFilter(t *testing.T) {
 		t.Skip("the dialect cannot filter by topic")
 	}
 
-	switch b.OutboxStore.(type) {
-	case *outboxstore.Store, *outboxstore.Memory:
+	if _, isBuiltIn := b.OutboxStore.(*outboxstore.Store); isBuiltIn {
 		return
 	}
 

@@ -19,8 +19,7 @@ import (
 // StoredStore is the durable inbox that [Stored] tests. It accepts messages and stores them until
 // they are handled. The methods are documented on [inboxstore.Store].
 //
-// The value must also implement [DeadLetters]. If Features.SQL is true,
-// it must also implement [TxAcceptor], and these retry queue methods of
+// The value must also implement [DeadLetters], [TxAcceptor], and these retry queue methods of
 // inboxstore.Store: ListWaiting, ReadWaiting, RetryNow, RetryAllNow, GiveUp and GiveUpAll.
 type StoredStore interface {
 	InboxStore
@@ -30,7 +29,7 @@ type StoredStore interface {
 }
 
 // TxAcceptor is a durable inbox that can accept messages in a transaction that the caller owns. A
-// [StoredStore] must implement it if Features.SQL is true.
+// [StoredStore] must implement it.
 type TxAcceptor interface {
 	AcceptTx(ctx context.Context, tx any, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error)
 }
@@ -38,7 +37,7 @@ type TxAcceptor interface {
 // StoredHarness creates the stores that [Stored] tests.
 type StoredHarness struct {
 	// New returns two stores that share a new, empty database. The second simulates another
-	// process. For an in-memory store, both results may be the same value.
+	// process.
 	New func(t testing.TB) (store, second StoredStore)
 	// Impatient is like New, but the second store's lock wait timeout is [ShortWait]. If Impatient
 	// is nil, the timeout is not tested.
@@ -59,7 +58,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "A4_DeliveryOfAnAcceptedMessageIsSkipped", run: deliveryOfAnAcceptedMessageIsSkipped},
 		{name: "A4_DeadMessageMayComeAgain", run: deadMessageMayComeAgain},
 		{name: "A9_AcceptedMessageIsNoCommittedOne", run: acceptedMessageIsNoCommittedOne},
-		{name: "A15_StaleLeasedHandlerSendsNothing", run: staleLeasedHandlerSendsNothing, omit: !h.Features.SQL},
+		{name: "A15_StaleLeasedHandlerSendsNothing", run: staleLeasedHandlerSendsNothing},
 		{name: "A18_AcceptedMessagesAreNeverPurged", run: acceptedMessagesAreNeverPurged},
 		{name: "A18_ForgottenMessageIsAcceptedAnew", run: forgottenMessageIsAcceptedAnew},
 		{name: "B1_AcceptNeedsAUnitOfWork", run: acceptNeedsAUnitOfWork},
@@ -73,7 +72,7 @@ func Stored(t *testing.T, h StoredHarness) {
 			omit: singleWriter,
 		},
 		{name: "B2_RollbackLeavesNothingAccepted", run: rollbackLeavesNothingAccepted},
-		{name: "B2_CallersTransactionAccepts", run: callersTransactionAccepts, omit: !h.Features.SQL},
+		{name: "B2_CallersTransactionAccepts", run: callersTransactionAccepts},
 		{
 			name: "B2_OwnTransactionWhateverTheContextCarries",
 			run:  ownAcceptWhateverTheContextCarries,
@@ -94,8 +93,8 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B4_NackComesAgainAndNeverDies", run: nackComesAgainAndNeverDies},
 		{name: "B4_RowsThatWaitAreRenewed", run: rowsThatWaitAreRenewed},
 		{name: "B4_OrderingKeysComeInOrder", run: orderingKeysComeInOrder},
-		{name: "B4_ClaimStopsAtAGapInAKey", run: claimStopsAtAGapInAKey, omit: !h.Features.SQL},
-		{name: "B4_RunningRetryBlocksItsKey", run: runningRetryBlocksItsKey, omit: !h.Features.SQL},
+		{name: "B4_ClaimStopsAtAGapInAKey", run: claimStopsAtAGapInAKey},
+		{name: "B4_RunningRetryBlocksItsKey", run: runningRetryBlocksItsKey},
 		{name: "B4_OldestDueFirst", run: oldestDueFirst},
 		{name: "B4_ManySubscribersHandleEachMessageOnce", run: manySubscribersHandleEachMessageOnce},
 		{name: "B4_CommitWakesTheSubscriber", run: commitWakesTheSubscriber},
@@ -114,42 +113,34 @@ func Stored(t *testing.T, h StoredHarness) {
 		{name: "B6_RecordKeyStaysUnderOneOrderingKey", run: recordKeyStaysUnderOneOrderingKey},
 		{name: "B6_HandledMessageLetsItsKeyGoOn", run: handledMessageLetsItsKeyGoOn},
 		{name: "B6_CountedAndNotKept", run: countedAndNotKept},
-		{name: "B6_InterruptedTryCountsForNothing", run: interruptedTryCountsForNothing, omit: !h.Features.SQL},
-		{name: "B6_FailedMessageKeepsWhatItsRowSays", run: failedMessageKeepsWhatItsRowSays, omit: !h.Features.SQL},
-		{name: "B6_UndecodableMessageIsDead", run: undecodableMessageIsDead, omit: !h.Features.SQL},
+		{name: "B6_InterruptedTryCountsForNothing", run: interruptedTryCountsForNothing},
+		{name: "B6_FailedMessageKeepsWhatItsRowSays", run: failedMessageKeepsWhatItsRowSays},
+		{name: "B6_UndecodableMessageIsDead", run: undecodableMessageIsDead},
 		{name: "B6_PurgeTakesCopiesOfHandledMessages", run: purgeTakesCopiesOfHandledMessages},
-		{name: "B14_SuccessOutlastsDeathPurgeAndReplay", run: successOutlastsDeathPurgeAndReplay, omit: !h.Features.SQL},
-		{name: "B14_SuccessOfASeparateRowOutlastsThePurge", run: successOfASeparateRowOutlastsThePurge, omit: !h.Features.SQL},
-		{name: "B14_SuccessCoversItsIdempotencyKey", run: successCoversItsIdempotencyKey, omit: !h.Features.SQL},
-		{name: "B14_SuccessMarksADeadDuplicate", run: successMarksADeadDuplicate, omit: !h.Features.SQL},
-		{name: "B14_SuccessEndsWithItsDiscard", run: successEndsWithItsDiscard, omit: !h.Features.SQL},
-		{name: "B14_SuccessEndsWithThePurgeOfItsDeadLetter", run: successEndsWithThePurgeOfItsDeadLetter, omit: !h.Features.SQL},
-		{name: "B14_DiscardKeepsTheHookThatPrecededASuccess", run: discardKeepsTheHookThatPrecededASuccess, omit: !h.Features.SQL},
-		{name: "B14_SuccessOfAProcessedMessageIsNotStored", run: successOfAProcessedMessageIsNotStored, omit: !h.Features.SQL},
-		{name: "B14_SuccessOfAnEarlierReleaseOutlastsItsDeath", run: successOfAnEarlierReleaseOutlastsItsDeath, omit: !h.Features.SQL},
-		{name: "B14_SuccessOfAnEarlierReleaseOutlastsAGiveUp", run: successOfAnEarlierReleaseOutlastsAGiveUp, omit: !h.Features.SQL},
-		{name: "B14_BuryReleasesTheLeaseOfItsDelivery", run: buryReleasesTheLeaseOfItsDelivery, omit: !h.Features.SQL},
-		{name: "B7_MessagesBehindAFailedOneAreGivenUp", run: messagesBehindAFailedOneAreGivenUp, omit: !h.Features.SQL},
-		{
-			name: "B7_OperatorDecidesAboutWaitingMessages",
-			run:  operatorDecidesAboutWaitingMessages,
-			omit: !h.Features.SQL,
-		},
+		{name: "B14_SuccessOutlastsDeathPurgeAndReplay", run: successOutlastsDeathPurgeAndReplay},
+		{name: "B14_SuccessOfASeparateRowOutlastsThePurge", run: successOfASeparateRowOutlastsThePurge},
+		{name: "B14_SuccessCoversItsIdempotencyKey", run: successCoversItsIdempotencyKey},
+		{name: "B14_SuccessMarksADeadDuplicate", run: successMarksADeadDuplicate},
+		{name: "B14_SuccessEndsWithItsDiscard", run: successEndsWithItsDiscard},
+		{name: "B14_SuccessEndsWithThePurgeOfItsDeadLetter", run: successEndsWithThePurgeOfItsDeadLetter},
+		{name: "B14_DiscardKeepsTheHookThatPrecededASuccess", run: discardKeepsTheHookThatPrecededASuccess},
+		{name: "B14_SuccessOfAProcessedMessageIsNotStored", run: successOfAProcessedMessageIsNotStored},
+		{name: "B14_SuccessOfAnEarlierReleaseOutlastsItsDeath", run: successOfAnEarlierReleaseOutlastsItsDeath},
+		{name: "B14_SuccessOfAnEarlierReleaseOutlastsAGiveUp", run: successOfAnEarlierReleaseOutlastsAGiveUp},
+		{name: "B14_BuryReleasesTheLeaseOfItsDelivery", run: buryReleasesTheLeaseOfItsDelivery},
+		{name: "B7_MessagesBehindAFailedOneAreGivenUp", run: messagesBehindAFailedOneAreGivenUp},
+		{name: "B7_OperatorDecidesAboutWaitingMessages", run: operatorDecidesAboutWaitingMessages},
 		{name: "B7_IgnoredMessageFreesItsIDAndKey", run: ignoredMessageFreesItsIDAndKey},
 		{name: "B7_IgnoredMessageIsAcceptedAgain", run: ignoredMessageIsAcceptedAgain},
 		{name: "B7_HistoryShowsWhetherAMessageMustRun", run: historyShowsWhetherAMessageMustRun},
-		{name: "B7_HistoryComparesARowWithoutADigest", run: historyComparesARowWithoutADigest, omit: !h.Features.SQL},
-		{name: "B7_ExpiredLeaseIsGivenUp", run: expiredLeaseIsGivenUp, omit: !h.Features.SQL},
-		{name: "B7_PageOfExpiredLeasesIsGivenUp", run: pageOfExpiredLeasesIsGivenUp, omit: !h.Features.SQL},
-		{name: "B7_GivenUpMessagesGetTheirOwnErrors", run: givenUpMessagesGetTheirOwnErrors, omit: !h.Features.SQL},
-		{name: "B7_GivenUpHolderChangesNothing", run: givenUpHolderChangesNothing, omit: !h.Features.SQL},
-		{name: "B7_FindReportsADeletedInboxRow", run: findReportsADeletedInboxRow, omit: !h.Features.SQL},
-		{name: "B7_OrderedMessageIsGivenUp", run: orderedMessageIsGivenUp, omit: !h.Features.SQL},
-		{
-			name: "B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp",
-			run:  messageWhoseKeyIsBeingHandledIsNotGivenUp,
-			omit: !h.Features.SQL,
-		},
+		{name: "B7_HistoryComparesARowWithoutADigest", run: historyComparesARowWithoutADigest},
+		{name: "B7_ExpiredLeaseIsGivenUp", run: expiredLeaseIsGivenUp},
+		{name: "B7_PageOfExpiredLeasesIsGivenUp", run: pageOfExpiredLeasesIsGivenUp},
+		{name: "B7_GivenUpMessagesGetTheirOwnErrors", run: givenUpMessagesGetTheirOwnErrors},
+		{name: "B7_GivenUpHolderChangesNothing", run: givenUpHolderChangesNothing},
+		{name: "B7_FindReportsADeletedInboxRow", run: findReportsADeletedInboxRow},
+		{name: "B7_OrderedMessageIsGivenUp", run: orderedMessageIsGivenUp},
+		{name: "B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp", run: messageWhoseKeyIsBeingHandledIsNotGivenUp},
 	}
 
 	for _, test := range tests {
@@ -168,7 +159,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		})
 	}
 
-	if h.Impatient != nil && h.Features.SQL && !singleWriter {
+	if h.Impatient != nil && !singleWriter {
 		t.Run("B7_GiveUpSkipsAnOpenTransaction", func(t *testing.T) {
 			giveUpSkipsAnOpenTransaction(t, newStoredBench(t, h.Impatient, h.Features))
 		})
@@ -329,10 +320,7 @@ func (b *storedBench) requireHandled(t *testing.T, want inbox.Outcome, store Sto
 // effectOn is like effect, but uses the given unit of work.
 func (b *storedBench) effectOn(ctx context.Context, work *uow.UnitOfWork, name string) error {
 	other := &bench{Features: b.Features, work: work}
-	if b.SQL {
-		return other.effect(ctx, name)
-	}
-	return b.effect(ctx, name)
+	return other.effect(ctx, name)
 }
 
 // plainKey returns the key of a broker delivery to the test consumer.

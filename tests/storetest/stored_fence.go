@@ -123,10 +123,7 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	msg.Ack()
 	unsubscribe()
 
-	if b.SQL {
-		b.requireStored(t, inboxstore.Stored{})
-	}
-
+	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
 

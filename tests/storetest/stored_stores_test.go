@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestStored(t *testing.T) {
@@ -37,13 +36,4 @@ func TestStored(t *testing.T) {
 			storetest.Stored(t, h)
 		})
 	}
-
-	// A17: the in-memory store gives the same guarantees.
-	t.Run("memory", func(t *testing.T) {
-		t.Parallel()
-		storetest.Stored(t, storetest.StoredHarness{New: func(testing.TB) (store, second storetest.StoredStore) {
-			m := inboxstore.NewMemory(uow.NewMemory())
-			return m, m
-		}})
-	})
 }

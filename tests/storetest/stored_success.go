@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// This file tests how a SQL store retains the success of a leased handler whose completion has not committed.
+// This file tests how the store retains the success of a leased handler whose completion has not committed.
 
 // A payment is a broker's message whose dead hook counts its refunds.
 type payment struct {

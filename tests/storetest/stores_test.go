@@ -51,9 +51,9 @@ type database struct {
 }
 
 var (
-	sqlite   = storetest.Features{SQL: true, SingleWriter: true, DeferredKeys: true, Rows: processed("inbox_messages")}
+	sqlite   = storetest.Features{SingleWriter: true, DeferredKeys: true, Rows: processed("inbox_messages")}
 	postgres = storetest.Features{
-		SQL: true, AbortsOnError: true, DeferredKeys: true, LockTimeout: true, Rows: processed("inbox_messages"),
+		AbortsOnError: true, DeferredKeys: true, LockTimeout: true, Rows: processed("inbox_messages"),
 		Waiting: `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`,
 	}
 	unprepared = []uow.SQLOption{uow.Unprepared()}
@@ -351,12 +351,6 @@ func TestUnitOfWork(t *testing.T) {
 			storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{New: d.prepare(t), Features: d.features})
 		})
 	}
-
-	t.Run("memory", func(t *testing.T) {
-		storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{New: func(testing.TB) *uow.UnitOfWork {
-			return uow.NewMemory()
-		}})
-	})
 }
 
 func TestInbox(t *testing.T) {
@@ -383,12 +377,4 @@ func TestInbox(t *testing.T) {
 			storetest.Inbox(t, harness)
 		})
 	}
-
-	// A17: the in-memory store gives the same guarantees.
-	t.Run("memory", func(t *testing.T) {
-		storetest.Inbox(t, storetest.InboxHarness{New: func(testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
-			work := uow.NewMemory()
-			return work, inboxstore.NewMemory(work)
-		}})
-	})
 }

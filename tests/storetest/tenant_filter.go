@@ -2,7 +2,6 @@ package storetest
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -29,15 +28,10 @@ var tenantsByID = map[string]string{
 // tenantFilter checks that every method with a DeadFilter applies its Tenant, or returns an error.
 func tenantFilter(t *testing.T, h StoredHarness) {
 	tests := map[string]func(*testing.T, *storedBench){
-		"MemoryRejectsIt": memoryRejectsATenantFilter,
-	}
-	if h.Features.SQL {
-		tests = map[string]func(*testing.T, *storedBench){
-			"DeadMessages":           tenantFilterSelectsDeadMessages,
-			"RetryingMessages":       tenantFilterSelectsRetryingMessages,
-			"FailureCountsRejectIt":  failureCountsRejectATenantFilter,
-			"ListStatementsReturnIt": listStatementsReturnTheTenant,
-		}
+		"DeadMessages":           tenantFilterSelectsDeadMessages,
+		"RetryingMessages":       tenantFilterSelectsRetryingMessages,
+		"FailureCountsRejectIt":  failureCountsRejectATenantFilter,
+		"ListStatementsReturnIt": listStatementsReturnTheTenant,
 	}
 
 	for name, run := range tests {
@@ -116,29 +110,6 @@ func failureCountsRejectATenantFilter(t *testing.T, b *storedBench) {
 
 	_, err = store.FailureGroups(t.Context(), acme)
 	require.ErrorContains(t, err, "DeadFilter.Tenant must be empty")
-}
-
-func memoryRejectsATenantFilter(t *testing.T, b *storedBench) {
-	store := b.StoredStore.(*inboxstore.Memory)
-	acme := inboxstore.DeadFilter{Tenant: "acme"}
-	storeForEachTenant(t, b.tryBury)
-
-	_, err := store.ListDead(t.Context(), acme)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-
-	_, err = store.ReplayAllDead(t.Context(), acme)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-
-	_, err = store.DiscardAllDead(t.Context(), acme)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-
-	_, err = store.Failing(t.Context(), acme)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-
-	_, err = store.FailureGroups(t.Context(), acme)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-
-	require.Len(t, deadIDsOf(t, store, inboxstore.DeadFilter{}), len(tenantsByID))
 }
 
 // The console and the CLI compare the tenant themselves, so each statement of their lists must return it.

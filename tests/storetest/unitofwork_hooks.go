@@ -110,10 +110,6 @@ func afterCommitNeedsOwnTransaction(t *testing.T, b *bench) {
 		return nil
 	}))
 
-	if !b.SQL {
-		return
-	}
-
 	require.NoError(t, b.asOwner(t, nil, func(_ context.Context, join joinFunc) {
 		require.NoError(t, join(func(ctx context.Context) error {
 			require.ErrorIs(t, uow.AfterCommit(ctx, never), uow.ErrJoined)

@@ -5,10 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -58,18 +56,12 @@ func addForAnyTopic(t *testing.T, q Queue) {
 
 	add(t, q, row{id: "any"})
 
-	switch q := q.(type) {
-	case *queueapi.Memory:
-		require.True(t, q.Replace(outboxstore.Envelope{Message: message.NewMessage("any", nil)}))
-
-	case *queuetest.InboxQueue:
-		work := q.UnitOfWork()
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			conn, err := work.Conn(ctx)
-			if err == nil {
-				_, err = conn.Exec(ctx, work.Dialect().Rewrite("UPDATE inbox_stored SET topic = '' WHERE message_id = 'any'"))
-			}
-			return err
-		}))
-	}
+	work := q.(*queuetest.InboxQueue).UnitOfWork()
+	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+		conn, err := work.Conn(ctx)
+		if err == nil {
+			_, err = conn.Exec(ctx, work.Dialect().Rewrite("UPDATE inbox_stored SET topic = '' WHERE message_id = 'any'"))
+		}
+		return err
+	}))
 }
