@@ -44,7 +44,7 @@ type way struct {
 
 var (
 	features = storetest.Features{
-		SQL: true, Rows: `SELECT count(*) FROM inbox_messages WHERE state = 'p'`,
+		Rows: `SELECT count(*) FROM inbox_messages WHERE state = 'p'`,
 		// Use the status counter. The server's transaction list is a cache that is not refreshed
 		// while it is polled frequently.
 		Waiting: `SELECT CAST(variable_value AS SIGNED) FROM /*!80000 performance_schema *//*M! information_schema */.global_status

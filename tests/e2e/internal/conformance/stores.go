@@ -16,7 +16,7 @@ import (
 // RunStores runs the suites of package storetest on PostgreSQL or SQLite. They reach the statements that
 // the cases of [Run] do not.
 func RunStores(t *testing.T, d Driver) {
-	features := storetest.Features{SQL: true, DeferredKeys: true, SingleWriter: d.onSQLite(), AbortsOnError: d.onPostgres(), LockTimeout: d.onPostgres()}
+	features := storetest.Features{DeferredKeys: true, SingleWriter: d.onSQLite(), AbortsOnError: d.onPostgres(), LockTimeout: d.onPostgres()}
 
 	open := func(t testing.TB) *uow.UnitOfWork {
 		const connections = 20
