@@ -6,6 +6,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -14,8 +15,11 @@ func Example() {
 	ctx := context.Background()
 	brokerPublisher := printer{}
 
-	work := uow.NewMemory()               // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
-	outbox := outboxstore.NewMemory(work) // with a database: outboxstore.New(work)
+	db := openDatabase(ctx)
+	defer db.Close()
+
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+	outbox := outboxstore.New(work)
 	err := work.Do(ctx, func(ctx context.Context) error {
 		// The application's writes go here.
 		placed := message.NewMessageWithContext(ctx, "order-1", []byte(`{"cents":100}`))

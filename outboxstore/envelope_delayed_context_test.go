@@ -12,14 +12,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // delays returns the delay of each message in the outbox, in insertion order.
-func delays(t *testing.T, outbox *outboxstore.Memory) (all []time.Duration) {
-	for _, row := range (&queueapi.Memory{Memory: outbox}).Take(func(outboxstore.Row) bool { return true }) {
+func delays(t *testing.T, outbox *outboxstore.Store) (all []time.Duration) {
+	rows, err := outbox.List(t.Context(), outboxstore.Filter{})
+	require.NoError(t, err)
+
+	for _, row := range rows {
 		all = append(all, time.Until(row.Envelope.DueAt))
 	}
 	require.NotEmpty(t, all)
@@ -53,10 +55,11 @@ func delayedMessages(ctx context.Context) []*message.Message {
 
 func TestC5_DelayInAContext(t *testing.T) {
 	const call = 9 * time.Hour // the delay of the context that is passed with the messages
-	type store = *outboxstore.Memory
+	type store = *outboxstore.Store
 
 	for name, c := range map[string]struct {
 		fallback time.Duration // the delay of a message that has none
+		options  []uow.Option
 		add      func(ctx context.Context, outbox store) error
 	}{
 		"Publish": {
@@ -65,6 +68,7 @@ func TestC5_DelayInAContext(t *testing.T) {
 			},
 		},
 		"AutoCommit": {
+			options: []uow.Option{uow.ReadOnly()}, // SQLite has one writer
 			add: func(ctx context.Context, outbox store) error {
 				publisher := outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 				return publisher.Publish("t", delayedMessages(uow.Detach(ctx))...)
@@ -100,11 +104,11 @@ func TestC5_DelayInAContext(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				outbox := outboxstore.NewMemory(uow.NewMemory())
+				outbox := newStore(t)
 
 				require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 					return c.add(ctx, outbox)
-				}))
+				}, c.options...))
 
 				want := []time.Duration{time.Hour, c.fallback, 2 * time.Hour, 3 * time.Hour, 4 * time.Hour, 0, 0}
 				require.Equal(t, want, delays(t, outbox))
@@ -115,7 +119,7 @@ func TestC5_DelayInAContext(t *testing.T) {
 
 func TestC5_DelayThroughTheCQRSBuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		outbox := outboxstore.NewMemory(uow.NewMemory())
+		outbox := newStore(t)
 		topic := func(name string) func(string) string { return func(string) string { return name } }
 		commands, err := cqrs.NewCommandBus(outbox.Publisher(), topic("commands"), cqrs.JSONMarshaler{})
 		require.NoError(t, err)

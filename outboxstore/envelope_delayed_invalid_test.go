@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func delayedUntil(ctx context.Context, text string) *message.Message {
@@ -34,8 +34,8 @@ func TestC5_UnreadableDelayIsRejected(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			work := uow.NewMemory()
-			outbox := outboxstore.NewMemory(work)
+			work := testdb.New(t).Work
+			outbox := outboxstore.New(work)
 
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				_, appendErr := outbox.Append(ctx, outboxstore.Envelope{Topic: "later", Message: create(ctx)})
@@ -66,7 +66,7 @@ func TestC5_VariantsOfADelayHaveOneDueTime(t *testing.T) {
 		{Message: delayedUntil(t.Context(), "2999-01-01 12:00:00+02:00")},
 		{Message: delayedUntil(t.Context(), "overridden"), DueAt: due},
 	} {
-		outbox := outboxstore.NewMemory(uow.NewMemory())
+		outbox := newStore(t)
 		e.Topic = "later"
 
 		results, err := outbox.AppendOwn(t.Context(), e)

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // reminderAfter returns a message with the metadata of one that was just delivered after the given delay.
@@ -27,17 +27,17 @@ func reminderAfter(ctx context.Context, earlier time.Duration) *message.Message 
 func TestC5_PassedDelayDoesNotHideANewOne(t *testing.T) {
 	const day = 24 * time.Hour
 
-	writers := map[string]func(context.Context, *outboxstore.Memory, time.Duration) error{
-		"Publish": func(ctx context.Context, outbox *outboxstore.Memory, earlier time.Duration) error {
+	writers := map[string]func(context.Context, *outboxstore.Store, time.Duration) error{
+		"Publish": func(ctx context.Context, outbox *outboxstore.Store, earlier time.Duration) error {
 			msg := reminderAfter(ctx, earlier)
 			msg.SetContext(delayedBy(ctx, day))
 			return outbox.Publisher().Publish("t", msg)
 		},
-		"Stage": func(ctx context.Context, outbox *outboxstore.Memory, earlier time.Duration) error {
+		"Stage": func(ctx context.Context, outbox *outboxstore.Store, earlier time.Duration) error {
 			msg := reminderAfter(context.Background(), earlier)
 			return outbox.Stage(delayedBy(ctx, day), "t", msg)
 		},
-		"Append": func(ctx context.Context, outbox *outboxstore.Memory, earlier time.Duration) error {
+		"Append": func(ctx context.Context, outbox *outboxstore.Store, earlier time.Duration) error {
 			msg := reminderAfter(context.Background(), earlier)
 			_, err := outbox.Append(delayedBy(ctx, day), outboxstore.FromMessage("t", msg))
 			return err
@@ -48,7 +48,7 @@ func TestC5_PassedDelayDoesNotHideANewOne(t *testing.T) {
 		for _, earlier := range []time.Duration{0, 200 * time.Millisecond, time.Hour} {
 			t.Run(name+" after "+earlier.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					outbox := outboxstore.NewMemory(uow.NewMemory())
+					outbox := newStore(t)
 
 					require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 						return write(ctx, outbox, earlier)
@@ -63,7 +63,7 @@ func TestC5_PassedDelayDoesNotHideANewOne(t *testing.T) {
 
 func TestC5_PassedDelayDoesNotHideTheDelayOfAccept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := inboxstore.NewMemory(uow.NewMemory())
+		store := inboxstore.New(testdb.New(t).Work)
 		msg := reminderAfter(t.Context(), time.Hour)
 		envelope := inboxstore.Envelope{Consumer: "reminders", Envelope: outboxstore.FromMessage("t", msg)}
 

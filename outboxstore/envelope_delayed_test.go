@@ -2,6 +2,7 @@ package outboxstore_test
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -10,37 +11,34 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // C5: a delay set with Watermill's delay package becomes the row's due time, so it needs no broker support. An
 // elapsed delay is not applied again.
 func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
-	work := uow.NewMemory()
-	outbox := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	outbox := outboxstore.New(work)
 	publisher, err := delay.NewPublisher(outbox.Publisher(), delay.PublisherConfig{AllowNoDelay: true})
 	require.NoError(t, err)
 
-	// publish returns the row of a message that set has prepared, and empties the outbox again.
+	// publish returns the row of a message that set has prepared.
+	published := 0
 	publish := func(set func(ctx context.Context, msg *message.Message)) outboxstore.Row {
 		t.Helper()
 
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			msg := message.NewMessageWithContext(ctx, t.Name(), nil)
+			msg := message.NewMessageWithContext(ctx, strconv.Itoa(published), nil)
 			set(ctx, msg)
 			return publisher.Publish("later", msg)
 		}))
+		published++
 
 		rows, err := outbox.List(t.Context(), outboxstore.Filter{})
 		require.NoError(t, err)
-		require.Len(t, rows, 1)
-
-		_, err = outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Minute})
-		require.NoError(t, err)
-		(&queueapi.Memory{Memory: outbox}).Take(func(outboxstore.Row) bool { return true })
-		return rows[0]
+		require.Len(t, rows, published)
+		return rows[published-1]
 	}
 
 	for name, set := range map[string]func(ctx context.Context, msg *message.Message){

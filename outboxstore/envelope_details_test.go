@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -21,9 +22,9 @@ func withOptions(due time.Time) *message.Message {
 }
 
 func TestOptionsSurviveSetContext(t *testing.T) {
-	work := uow.NewMemory()
+	work := testdb.New(t).Work
 	due := time.Now().Add(time.Hour)
-	outbox := outboxstore.NewMemory(work)
+	outbox := outboxstore.New(work)
 	msg := withOptions(due)
 
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -68,14 +69,13 @@ func (r relayPublisher) Publish(topic string, messages ...*message.Message) erro
 }
 
 func TestForwardedMessageDoesNotKeepOptionsInANewContext(t *testing.T) {
-	work := uow.NewMemory()
-	first := outboxstore.NewMemory(work)
-	second := outboxstore.NewMemory(work)
-	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+	first := newStore(t)
+	second := newStore(t)
+	require.NoError(t, first.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		return first.Stage(ctx, "timeouts", withOptions(time.Now().Add(-time.Hour)))
 	}))
 
-	toSecond := relayPublisher{Publisher: second.Publisher(), work: work}
+	toSecond := relayPublisher{Publisher: second.Publisher(), work: second.UnitOfWork()}
 	forwarder, err := outboxstore.NewForwarder(first, toSecond, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 

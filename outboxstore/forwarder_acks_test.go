@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/inprocess"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A manualChannel is a GoChannel whose handler of the topic "orders" acks only when the test does.
@@ -38,7 +37,7 @@ func (c *manualChannel) Publish(topic string, messages ...*message.Message) erro
 }
 
 // forwardToManualChannel forwards n messages of the topic "orders", and then one of another topic.
-func forwardToManualChannel(t *testing.T, n int, key string) (c *manualChannel, store *outboxstore.Memory, stop func()) {
+func forwardToManualChannel(t *testing.T, n int, key string) (c *manualChannel, store *outboxstore.Store, stop func()) {
 	c = &manualChannel{unacked: make(chan *message.Message, n)}
 	c.receiver = inprocess.Register(inprocess.Subscription{Topic: "orders", Layers: []message.Subscriber{c}})
 	t.Cleanup(c.receiver.Unregister)
@@ -49,7 +48,7 @@ func forwardToManualChannel(t *testing.T, n int, key string) (c *manualChannel, 
 	}
 	envelopes = append(envelopes, outboxstore.Envelope{Topic: "mail", Message: message.NewMessage("mail", nil)})
 
-	store = outboxstore.NewMemory(uow.NewMemory())
+	store = newStore(t)
 	_, err := store.AppendOwn(t.Context(), envelopes...)
 	require.NoError(t, err)
 
@@ -58,7 +57,7 @@ func forwardToManualChannel(t *testing.T, n int, key string) (c *manualChannel, 
 	return c, store, runForwarder(t, forwarder)
 }
 
-func rowsIn(t *testing.T, store *outboxstore.Memory, state outboxstore.State) []outboxstore.Row {
+func rowsIn(t *testing.T, store *outboxstore.Store, state outboxstore.State) []outboxstore.Row {
 	rows, err := store.List(t.Context(), outboxstore.Filter{Topic: "orders", State: state})
 	require.NoError(t, err)
 	return rows

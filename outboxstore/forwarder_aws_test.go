@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sqs"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // tests/e2e/brokers checks each limit with the real publishers.
@@ -23,9 +23,9 @@ func TestUnreadableAWSPublisherIsLoggedAndChecked(t *testing.T) {
 		"TextMarshaler is unknown":          &sns.Publisher{},
 		"GenerateSendMessageInput has type": &amazonsqs.Publisher{},
 	} {
-		work := uow.NewMemory()
+		work := testdb.New(t).Work
 		log := testlog.New()
-		store := outboxstore.NewMemory(work)
+		store := outboxstore.New(work)
 
 		f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: log, MaxRejections: 1})
 		require.NoError(t, err)

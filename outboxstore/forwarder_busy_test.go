@@ -16,7 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // limitedPublisher is a publisher whose queues have a limited capacity.
@@ -95,8 +95,8 @@ type backlog struct {
 func startForwarding(
 	t *testing.T, publisher message.Publisher, cfg outboxstore.ForwarderConfig,
 ) (enqueue func(backlog), stop func()) {
-	work := uow.NewMemory()
-	source := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	source := outboxstore.New(work)
 	forwarder, err := outboxstore.NewForwarder(slowSource{source}, publisher, cfg)
 	require.NoError(t, err)
 
@@ -197,9 +197,10 @@ func TestC6_OneOfTwoQueuesIsFull(t *testing.T) {
 		defer stop()
 
 		enqueue(backlog{topic: "t", messages: 1000})
-		time.Sleep(15 * time.Minute)
 
-		assert.Equal(t, 100, publisher.publishedTo("second"))
+		testutil.EventuallyEqual(t, "the messages of the second queue", 100, func() int {
+			return publisher.publishedTo("second")
+		}, testutil.Within(15*time.Minute), testutil.Every(time.Second))
 	})
 }
 
@@ -246,8 +247,8 @@ func TestC6_WaitingRowsTakeTurns(t *testing.T) {
 // C6: a scheduled job has a new forwarder in every run, which does not remember the refused messages.
 func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := outboxstore.NewMemory(work)
+		work := testdb.New(t).Work
+		source := outboxstore.New(work)
 		for i := range 10 {
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				_, err := source.Append(ctx, newEnvelope("t", strconv.Itoa(i)))
@@ -276,6 +277,7 @@ func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		publisher := newLimitedPublisher()
 		enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{
+			Poll:     5 * time.Second,
 			MinRetry: time.Second,
 			MaxRetry: time.Hour,
 			MaxPause: time.Hour,

@@ -13,10 +13,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The fake clock never advances here, so a forwarder that sleeps between claims fails the test.
+// The fake clock advances only after the last claim, so a forwarder that sleeps between claims fails the test.
 func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 	for name, c := range map[string]struct {
 		batchBytes      int64
@@ -40,7 +39,7 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				store := outboxstore.NewMemory(uow.NewMemory())
+				store := newStore(t)
 				gate := make(chan struct{})
 				publisher := &fake.Publisher{Before: func(msg *message.Message) error {
 					if len(msg.Payload) > 0 {
@@ -72,10 +71,13 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 
 				whileBlocked := statsWhenIdle()
 				close(gate)
+				afterClaims := statsWhenIdle()
+				time.Sleep(time.Second) // the last results wait for others to share their write
 				atEnd := statsWhenIdle()
 
 				assert.Equal(t, c.leased, whileBlocked.Leased, "leased")
 				assert.Equal(t, c.pending, whileBlocked.Pending, "pending")
+				assert.Zero(t, afterClaims.Pending, "pending after the claims")
 				assert.Zero(t, atEnd.Leased, "leased at the end")
 				assert.Zero(t, atEnd.Pending, "pending at the end")
 			})
@@ -84,7 +86,7 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 }
 
 func TestD4_NegativeBatchBytesIsRejected(t *testing.T) {
-	store := outboxstore.NewMemory(uow.NewMemory())
+	store := newStore(t)
 
 	_, err := outboxstore.NewForwarder(store, &fake.Publisher{}, outboxstore.ForwarderConfig{BatchBytes: -1})
 

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // keepingPublisher keeps the last message, as an in-process broker does.
@@ -21,7 +20,7 @@ func (p *keepingPublisher) Publish(_ string, messages ...*message.Message) error
 func (*keepingPublisher) Close() error { return nil }
 
 func TestPublishedMessageKeepsItsContext(t *testing.T) {
-	store := outboxstore.NewMemory(uow.NewMemory())
+	store := newStore(t)
 	publisher := &keepingPublisher{}
 	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{
 		Topic:       "orders",

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // The forwarder queues the rows that have repeatedly found the broker unavailable together, whatever
@@ -21,7 +20,7 @@ func TestRowsThatFailedInAnOutageKeepTheirTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const failuresToDeprioritize = 2
 		source := &republishingSource{
-			Memory:    outboxstore.NewMemory(uow.NewMemory()),
+			Store:     newStore(t),
 			messageID: "order",
 			atAttempt: failuresToDeprioritize + 1,
 		}
@@ -47,15 +46,15 @@ func TestRowsThatFailedInAnOutageKeepTheirTopics(t *testing.T) {
 }
 
 // republishingSource reports one attempt of a message as its first. A forwarder sees that after another
-// process has published the row, and Store.Republish has reset its attempts. Memory has no Republish.
+// process has published the row, and Store.Republish has reset its attempts.
 type republishingSource struct {
-	*outboxstore.Memory
+	*outboxstore.Store
 	messageID string
 	atAttempt int
 }
 
 func (s *republishingSource) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	rows, err := s.Memory.Claim(ctx, request)
+	rows, err := s.Store.Claim(ctx, request)
 	if err != nil {
 		return nil, err
 	}

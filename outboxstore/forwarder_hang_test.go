@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // hangingPublisher is a publisher that blocks on the message "hang" until release is closed.
@@ -45,12 +45,12 @@ func (hangingPublisher) Close() error { return nil }
 
 // claimCounter counts the claims of the row that hangs.
 type claimCounter struct {
-	*outboxstore.Memory
+	*outboxstore.Store
 	claims atomic.Int32
 }
 
 func (c *claimCounter) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	claimed, err := c.Memory.Claim(ctx, r)
+	claimed, err := c.Store.Claim(ctx, r)
 	for _, row := range claimed {
 		if row.Envelope.Message.UUID == "hang" {
 			c.claims.Add(1)
@@ -72,7 +72,7 @@ func (c *claimCounter) awaitThirdClaim() error {
 
 // C5: a blocked Publish call occupies only one worker, however often the row's lease expires.
 func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
-	source := &claimCounter{Memory: outboxstore.NewMemory(uow.NewMemory())}
+	source := &claimCounter{Store: newStore(t)}
 	publisher := newHangingPublisher()
 	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{
 		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Millisecond, Poll: 5 * time.Millisecond,
@@ -92,10 +92,10 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 		<-stopped
 	}()
 
-	publishOrders(t, source.Memory, "hang")
+	publishOrders(t, source.Store, "hang")
 	require.NoError(t, source.awaitThirdClaim())
 
-	publishOrders(t, source.Memory, "good")
+	publishOrders(t, source.Store, "good")
 
 	got := testutil.Receive(t, "a message from the other worker", publisher.got, testutil.Within(20*time.Second))
 	require.Equal(t, "good", got)
@@ -111,8 +111,8 @@ func (unrenewableSource) Renew(context.Context, []outboxstore.Lease, time.Durati
 // C7, C6: if a lease expires during Publish because the database is unavailable, later rows of the ordering key do
 // not overtake that row. They are published once Publish returns.
 func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
-	work := uow.NewMemory()
-	source := unrenewableSource{&claimCounter{Memory: outboxstore.NewMemory(work)}}
+	work := testdb.New(t).Work
+	source := unrenewableSource{&claimCounter{Store: outboxstore.New(work)}}
 	publisher := newHangingPublisher()
 	forwarder, err := outboxstore.NewForwarder(queuetest.Intercept(source), publisher, outboxstore.ForwarderConfig{
 		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Hour, Poll: 5 * time.Millisecond,
@@ -153,8 +153,8 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 // claim other keys.
 func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := outboxstore.NewMemory(work)
+		work := testdb.New(t).Work
+		source := outboxstore.New(work)
 		publisher := newHangingPublisher()
 
 		// Each topic is also the ordering key of its messages.
@@ -166,8 +166,8 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 			}))
 		}
 
-		first := &pausableSource{Memory: source}
-		forwarder, err := outboxstore.NewForwarder(first, publisher, outboxstore.ForwarderConfig{Batch: 5})
+		first := &pausableSource{Store: source}
+		forwarder, err := outboxstore.NewForwarder(first, publisher, outboxstore.ForwarderConfig{Batch: 5, Poll: 10 * time.Second})
 		require.NoError(t, err)
 
 		for _, topic := range []string{"a", "b"} {
@@ -178,7 +178,7 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 		}
 
 		stop := runForwarder(t, forwarder)
-		time.Sleep(time.Hour)
+		time.Sleep(20 * time.Minute) // the leases expire repeatedly
 
 		enqueue("c", "good")
 		time.Sleep(time.Minute)
@@ -190,11 +190,11 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 		published := 0
 		first.paused.Store(true) // otherwise it may win every race for an expired lease
 
-		for range 1000 {
+		for range 100 {
 			n, err := other.RunOnce(t.Context())
 			require.NoError(t, err)
 			published += n
-			time.Sleep(time.Second)
+			time.Sleep(10 * time.Second)
 		}
 
 		assert.Equal(t, 10, published+len(publisher.got)-1, "another forwarder takes the keys over")
@@ -205,25 +205,25 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 }
 
 // leaseLosingSource is a Source that loses every lease at renewal, as if other forwarders had claimed the rows.
-type leaseLosingSource struct{ *outboxstore.Memory }
+type leaseLosingSource struct{ *outboxstore.Store }
 
 func (l leaseLosingSource) Renew(ctx context.Context, leases []outboxstore.Lease, _ time.Duration) (int, error) {
 	for _, lease := range leases { // releasing a row invalidates its lease token
 		_, _ = l.Release(ctx, []outboxstore.Release{{Lease: lease}})
 	}
-	return queueapi.Of(l.Memory).Renew(ctx, leases, time.Minute)
+	return queueapi.Of(l.Store).Renew(ctx, leases, time.Minute)
 }
 
 // D5: Run returns after cancellation, even if every worker is blocked and leases were lost repeatedly.
 func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := leaseLosingSource{outboxstore.NewMemory(uow.NewMemory())}
+		source := leaseLosingSource{newStore(t)}
 		release := make(chan struct{})
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error { <-release; return nil })
 		forwarder, err := outboxstore.NewForwarder(queuetest.Intercept(source), publisher, outboxstore.ForwarderConfig{Batch: 5, Workers: 1})
 		require.NoError(t, err)
 
-		publishOrders(t, source.Memory, numberedIDs(20)...)
+		publishOrders(t, source.Store, numberedIDs(20)...)
 
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -241,7 +241,7 @@ func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 
 // pausableSource claims no rows while paused. It still renews leases.
 type pausableSource struct {
-	*outboxstore.Memory
+	*outboxstore.Store
 	paused atomic.Bool
 }
 
@@ -249,14 +249,14 @@ func (p *pausableSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) 
 	if p.paused.Load() {
 		return nil, nil
 	}
-	return p.Memory.Claim(ctx, r)
+	return p.Store.Claim(ctx, r)
 }
 
 // A row that is claimed behind a stuck row of its key is never passed to the publisher, so it must not be charged an attempt.
 func TestRowBehindAHangingPublicationStaysCancelable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		source := &claimCounter{Memory: outboxstore.NewMemory(work)}
+		work := testdb.New(t).Work
+		source := &claimCounter{Store: outboxstore.New(work)}
 		for _, id := range []string{"hang", "later"} {
 			_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), OrderingKey: "key"})
 			require.NoError(t, err)

@@ -16,13 +16,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // C6: a message that always breaks the broker connection is retried after the other messages, so they are published.
 func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := outboxstore.NewMemory(uow.NewMemory())
+		source := newStore(t)
 
 		var cuts, published atomic.Int32
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
@@ -63,7 +63,7 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 	for rows := range 4 {
 		synctest.Test(t, func(t *testing.T) {
-			source := outboxstore.NewMemory(uow.NewMemory())
+			source := newStore(t)
 			publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 				return outboxstore.Unavailable(errors.New("no route"))
 			})
@@ -88,7 +88,7 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 
 // The logged count includes the current rejection, so it matches the row that the CLI shows.
 func TestC5_LogCountsTheRefusal(t *testing.T) {
-	source := outboxstore.NewMemory(uow.NewMemory())
+	source := newStore(t)
 	log := testlog.New()
 	publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 		return outboxstore.Rejected(errors.New("no"))
@@ -108,7 +108,7 @@ func TestC5_LogCountsTheRefusal(t *testing.T) {
 func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 	for _, failing := range []int{60, 600} {
 		synctest.Test(t, func(t *testing.T) {
-			source := outboxstore.NewMemory(uow.NewMemory())
+			source := newStore(t)
 
 			published := make(chan time.Time, 1)
 			publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
@@ -143,7 +143,7 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 // C10: a Publish call that the forwarder cancels at shutdown does not count as a rejection, whichever error it returns.
 func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := outboxstore.NewMemory(uow.NewMemory())
+		source := newStore(t)
 
 		begun := make(chan bool)
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
@@ -183,9 +183,9 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 // The short pauses between untried messages are not steps of the outage backoff.
 func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
+		work := testdb.New(t).Work
 		recovery := time.Now().Add(15 * time.Second)
-		source := outboxstore.NewMemory(work)
+		source := outboxstore.New(work)
 
 		var published atomic.Int32
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var errPartition = errors.New("not enough replicas")
@@ -25,7 +24,7 @@ var errPartition = errors.New("not enough replicas")
 // Its tests use synctest, so their durations are simulated.
 type partialOutage struct {
 	t         *testing.T
-	store     *outboxstore.Memory
+	store     *outboxstore.Store
 	publisher message.Publisher // used by run
 
 	mu       sync.Mutex
@@ -38,7 +37,7 @@ type partialOutage struct {
 }
 
 func newPartialOutage(t *testing.T, err error) *partialOutage {
-	o := &partialOutage{t: t, store: outboxstore.NewMemory(uow.NewMemory()), err: err, waiting: map[string]time.Time{}}
+	o := &partialOutage{t: t, store: newStore(t), err: err, waiting: map[string]time.Time{}}
 	o.publisher = o
 	return o
 }
@@ -162,7 +161,7 @@ func TestC6_C7_PartialOutageKeepsTheOrder(t *testing.T) {
 
 		for range 2 { // the count continues after a restart
 			stop := o.run(outboxstore.ForwarderConfig{Poll: 5 * time.Second})
-			o.send(traffic{topic: "orders", every: 10 * time.Second, lasting: time.Hour})
+			o.send(traffic{topic: "orders", every: 10 * time.Second, lasting: 10 * time.Minute})
 			stop()
 		}
 

@@ -14,12 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // failingRenewals is a Source whose Renew fails, and reports the time of each call.
 type failingRenewals struct {
-	*outboxstore.Memory
+	*outboxstore.Store
 	calledAt chan time.Time
 }
 
@@ -30,7 +29,7 @@ func (s failingRenewals) Renew(context.Context, []outboxstore.Lease, time.Durati
 
 func TestFailedRenewalLogsItsRetryDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := failingRenewals{Memory: outboxstore.NewMemory(uow.NewMemory()), calledAt: make(chan time.Time, 10)}
+		source := failingRenewals{Store: newStore(t), calledAt: make(chan time.Time, 10)}
 		_, err := source.AppendOwn(t.Context(), newEnvelope("orders", "slow"))
 		require.NoError(t, err)
 

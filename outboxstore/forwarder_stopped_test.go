@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // stallingSource is a Source that simulates a process stall after the first claim, for longer than the lease.
@@ -35,7 +34,7 @@ func (s stallingSource) Claim(ctx context.Context, r outboxstore.ClaimRequest) (
 // before it is published.
 func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := stallingSource{unrenewableSource{&claimCounter{Memory: outboxstore.NewMemory(uow.NewMemory())}}}
+		source := stallingSource{unrenewableSource{&claimCounter{Store: newStore(t)}}}
 		claimsWhenPublished := make(chan int32, 1)
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 			claimsWhenPublished <- source.claims.Load()
@@ -44,7 +43,7 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 
 		forwarder, err := outboxstore.NewForwarder(queuetest.Intercept(source), publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
-		publishOrders(t, source.Memory, "hang") // the source counts the claims of this ID
+		publishOrders(t, source.Store, "hang") // the source counts the claims of this ID
 
 		defer runForwarder(t, forwarder)()
 
@@ -56,7 +55,7 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 // count as a rejection.
 func TestC6_PublisherThatEndsWithTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := outboxstore.NewMemory(uow.NewMemory())
+		store := newStore(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			if messages[0].UUID == "fast" {

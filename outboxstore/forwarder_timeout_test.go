@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // threeMinuteClaims reports how long each claim was allowed to run.
@@ -29,7 +28,10 @@ func (s threeMinuteClaims) Claim(ctx context.Context, _ outboxstore.ClaimRequest
 
 func TestA19_ClaimTimeoutGrowsUntilAClaimFinishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := threeMinuteClaims{Source: outboxstore.NewMemory(uow.NewMemory()), took: make(chan time.Duration, 1)}
+		store := newStore(t)
+		publishOrders(t, store, "due") // an idle test database is not polled
+
+		source := threeMinuteClaims{Source: store, took: make(chan time.Duration, 1)}
 		publisher := gochannel.NewGoChannel(gochannel.Config{}, nil)
 		f, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)

@@ -15,10 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestC13_FilterIsValidated(t *testing.T) {
+	store := newStore(t)
 	for filter, want := range map[outboxstore.TopicFilter]string{
 		outboxstore.OnlyTopics():                           "is empty",
 		outboxstore.OnlyTopics("a", ""):                    "has an empty name",
@@ -27,8 +27,6 @@ func TestC13_FilterIsValidated(t *testing.T) {
 		outboxstore.ExceptTopics(strings.Repeat("a", 256)): "at most 255",
 		outboxstore.ExceptTopics("*"):                      "excludes every topic",
 	} {
-		store := outboxstore.NewMemory(uow.NewMemory())
-
 		_, err := outboxstore.NewForwarder(store, fake.Sink(nil), outboxstore.ForwarderConfig{Topics: filter})
 		require.ErrorContains(t, err, "ForwarderConfig.Topics")
 		require.ErrorContains(t, err, want)
@@ -47,7 +45,7 @@ func (s filterlessSource) Claim(ctx context.Context, request outboxstore.ClaimRe
 
 func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := outboxstore.NewMemory(uow.NewMemory())
+		store := newStore(t)
 		log := testlog.New()
 		published := make(fake.Sink, 10)
 
@@ -87,7 +85,7 @@ func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 
 func TestC9_CommitWakesEveryForwarderOfAWrappedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := outboxstore.NewMemory(uow.NewMemory())
+		store := newStore(t)
 		published := make(fake.Sink, 10)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -124,7 +122,7 @@ func (s contextDroppingSource) Claim(_ context.Context, request outboxstore.Clai
 }
 
 func TestC13_FilterSurvivesAWrapperThatDropsTheContext(t *testing.T) {
-	store := outboxstore.NewMemory(uow.NewMemory())
+	store := newStore(t)
 	_, err := store.AppendOwn(t.Context(), newEnvelope("theirs", "excluded"), newEnvelope("ours", "selected"))
 	require.NoError(t, err)
 

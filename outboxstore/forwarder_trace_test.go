@@ -15,7 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // localPublisher is declared here because spans are attributed to the package of the publisher's type.
@@ -35,8 +35,8 @@ func TestC12_TraceOfTheProducer(t *testing.T) {
 		otel.SetTextMapPropagator(propagator)
 	})
 
-	work := uow.NewMemory()
-	outbox := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	outbox := outboxstore.New(work)
 	ctx, producer := provider.Tracer("test").Start(t.Context(), "place order")
 	require.NoError(t, work.Do(ctx, func(ctx context.Context) error {
 		return outbox.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "m", []byte("secret")))

@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestA27_ForwarderRejectsAPublisherWithoutConfirms(t *testing.T) {
+	store := newStore(t)
 	newForwarder := func(accepted ...string) error {
 		cfg := outboxstore.ForwarderConfig{AcceptWarnings: accepted, Logger: watermill.NopLogger{}}
-		_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), &amqp.Publisher{}, cfg)
+		_, err := outboxstore.NewForwarder(store, &amqp.Publisher{}, cfg)
 		return err
 	}
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // gaugedPublisher is a publisher that counts its concurrent calls.
@@ -72,7 +72,7 @@ type workload struct{ messages, orderingKeys, workers int }
 
 // forwardBacklog forwards a backlog until the test ends.
 func forwardBacklog(t *testing.T, publisher message.Publisher, load workload) {
-	store := outboxstore.NewMemory(uow.NewMemory())
+	store := newStore(t)
 	envelopes := make([]outboxstore.Envelope, load.messages)
 	for i := range envelopes {
 		envelopes[i] = outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(strconv.Itoa(i), nil)}
@@ -103,7 +103,7 @@ func TestC5_DefaultWorkersSuitThePublisher(t *testing.T) {
 
 	type decorated struct{ message.Publisher }
 
-	inbox, err := inboxstore.NewPublisher(inboxstore.NewMemory(uow.NewMemory()), inboxstore.PublisherConfig{})
+	inbox, err := inboxstore.NewPublisher(inboxstore.New(testdb.New(t).Work), inboxstore.PublisherConfig{})
 	require.NoError(t, err)
 
 	plain := func(g *gaugedPublisher) message.Publisher { return g }

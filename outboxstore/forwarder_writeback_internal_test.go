@@ -11,20 +11,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func TestC4_CompletionWaitsOnlyIfItDelaysNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := NewMemory(uow.NewMemory())
+		store := New(testdb.New(t).Work)
 		f, err := NewForwarder(store, &fake.Publisher{}, ForwarderConfig{BatchBytes: 1000})
 		require.NoError(t, err)
-		f.isSQLOutbox = true
 
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
-		const standalone = false // a standalone forwarder would check the tables of its SQL outbox
-		go func() { done <- f.run(ctx, standalone) }()
+		go func() { done <- f.Run(ctx) }()
 
 		expectLeased := func(want int64, why string) {
 			synctest.Wait()

@@ -10,10 +10,17 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
+}
+
+// newStore returns an outbox on a private database. With synctest, call it inside the bubble.
+func newStore(t *testing.T) *outboxstore.Store {
+	t.Helper()
+	return outboxstore.New(testdb.New(t).Work)
 }
 
 // runForwarder runs a forwarder in the background until stop is called. The test fails if Run returns an error.
@@ -44,7 +51,7 @@ func numberedIDs(n int) []string {
 }
 
 // publishOrders publishes a message for each ID to the topic "orders", in one transaction.
-func publishOrders(t *testing.T, outbox *outboxstore.Memory, ids ...string) {
+func publishOrders(t *testing.T, outbox *outboxstore.Store, ids ...string) {
 	t.Helper()
 
 	require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {

@@ -10,15 +10,15 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestAutoCommit(t *testing.T) {
-	work := uow.NewMemory()
+	work := testdb.New(t).Work
 	errRollback := errors.New("roll back")
-	outbox := outboxstore.NewMemory(work)
+	outbox := outboxstore.New(work)
 	publisher := outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 	publish := func(ctx context.Context, id string) error {
 		return publisher.Publish("t", message.NewMessageWithContext(ctx, id, nil))
@@ -33,12 +33,11 @@ func TestAutoCommit(t *testing.T) {
 		require.ErrorIs(t, err, outboxstore.ErrConflict)
 	})
 
-	t.Run("joins a transaction unless it is detached", func(t *testing.T) {
+	t.Run("joins a transaction", func(t *testing.T) {
 		var ended context.Context
 		err := work.Do(t.Context(), func(ctx context.Context) error {
 			ended = ctx
 			require.NoError(t, publish(ctx, "rolled back"))
-			require.NoError(t, publish(uow.Detach(ctx), "detached"))
 			require.ErrorIs(t, publish(context.Background(), "lost context"), uow.ErrNoTransaction)
 
 			inside := message.NewMessageWithContext(ctx, "mixed", nil)
@@ -51,8 +50,18 @@ func TestAutoCommit(t *testing.T) {
 		require.ErrorIs(t, publish(ended, "ended"), uow.ErrEnded)
 	})
 
+	t.Run("commits separately if it is detached", func(t *testing.T) {
+		// SQLite has one writer, so the enclosing transaction must be read-only.
+		err := work.Do(t.Context(), func(ctx context.Context) error {
+			require.NoError(t, publish(uow.Detach(ctx), "detached"))
+			return errRollback
+		}, uow.ReadOnly())
+
+		require.ErrorIs(t, err, errRollback)
+	})
+
 	t.Run("rejects the transaction of another unit of work", func(t *testing.T) {
-		err := uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
+		err := testdb.New(t).Work.Do(t.Context(), func(ctx context.Context) error {
 			require.ErrorIs(t, publish(ctx, "another unit of work"), uow.ErrNoTransaction)
 			return nil
 		})
@@ -73,8 +82,11 @@ func TestAutoCommit(t *testing.T) {
 		require.NoError(t, publish(collecting, "buffered"))
 	})
 
+	rows, err := outbox.List(t.Context(), outboxstore.Filter{})
+	require.NoError(t, err)
+
 	var stored []string
-	for _, row := range (&queueapi.Memory{Memory: outbox}).Take(func(outboxstore.Row) bool { return true }) {
+	for _, row := range rows {
 		stored = append(stored, row.Envelope.Message.UUID)
 	}
 	require.Equal(t, []string{"outside", "beside a conflict", "detached", "after the commit"}, stored)

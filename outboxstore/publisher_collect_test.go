@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -30,8 +31,8 @@ func (c *stagingContext) Value(key any) any {
 
 // A leased handler can return after Publish has checked a message, and before it has buffered that message.
 func TestC1_PublishFailsIfItsBufferClosesMeanwhile(t *testing.T) {
-	work := uow.NewMemory()
-	outbox := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	outbox := outboxstore.New(work)
 	collecting, stage := storeapi.OutboxOf(outbox).Collect(t.Context())
 	other, _ := storeapi.OutboxOf(outbox).Collect(t.Context())
 	closing := &stagingContext{Context: other, stage: func() { require.NoError(t, work.Do(t.Context(), stage)) }}

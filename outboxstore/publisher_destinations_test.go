@@ -8,13 +8,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // One call publishes the messages of two handlers, and only the second handler succeeds.
 func TestC1_EachMessageOfACallKeepsItsDestination(t *testing.T) {
-	work := uow.NewMemory()
-	outbox := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	outbox := outboxstore.New(work)
 	failingCtx, _ := storeapi.OutboxOf(outbox).Collect(t.Context())
 	succeedingCtx, insertCollected := storeapi.OutboxOf(outbox).Collect(t.Context())
 	discarded := message.NewMessageWithContext(failingCtx, "discarded", nil)

@@ -2,16 +2,14 @@ package outboxstore_test
 
 import (
 	"context"
-	"database/sql"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	_ "modernc.org/sqlite"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -19,9 +17,9 @@ import (
 
 // C1: publishing a message without the context of Do returns an error that names the fix.
 func TestC1_MessageWithoutItsContext(t *testing.T) {
-	work := uow.NewMemory()
+	work := testdb.New(t).Work
 	err := work.Do(t.Context(), func(context.Context) error {
-		return outboxstore.NewMemory(work).Publisher().Publish("orders", message.NewMessage("a", nil))
+		return outboxstore.New(work).Publisher().Publish("orders", message.NewMessage("a", nil))
 	})
 
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
@@ -29,27 +27,12 @@ func TestC1_MessageWithoutItsContext(t *testing.T) {
 }
 
 func TestD4_FaultsAreReportedBeforeAnythingIsOpened(t *testing.T) {
-	store := outboxstore.New(uow.NewMemory(), outboxstore.MaxPayload(0), outboxstore.LockWait(0))
-	require.ErrorContains(t, store.Validate(), "use outboxstore.NewMemory with an in-memory unit of work")
+	store := outboxstore.New(testdb.New(t).Work, outboxstore.MaxPayload(0), outboxstore.LockWait(0))
+	require.ErrorContains(t, store.Validate(), "MaxPayload must be between 1 and 268435456 bytes (256 MiB), got 0")
+	require.ErrorContains(t, store.Validate(), "LockWait must be at least 1ms, got 0s")
 	require.NotContains(t, store.Validate().Error(), "%!")
 
-	memory := outboxstore.NewMemory(uow.NewMemory(), outboxstore.MaxPayload(0), outboxstore.LockWait(0))
-	require.ErrorContains(t, memory.Validate(), "MaxPayload must be between 1 and 268435456 bytes (256 MiB), got 0")
-	require.ErrorContains(t, memory.Validate(), "LockWait must be at least 1ms, got 0s")
-
 	require.Error(t, outboxstore.New(nil).Validate())
-}
-
-// A custom dialect may have any name.
-func TestDialectOfTheUsersThatIsCalledMemory(t *testing.T) {
-	db, err := sql.Open("sqlite", "file::memory:")
-	require.NoError(t, err)
-	defer func() { require.NoError(t, db.Close()) }()
-
-	own := dialect.SQLite
-	own.Name = "memory"
-
-	require.NoError(t, outboxstore.New(uow.New(uow.SQL(db), own)).Validate())
 }
 
 func TestForwarderConfigReportsEveryFault(t *testing.T) {

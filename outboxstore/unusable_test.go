@@ -9,21 +9,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
-// D4: the methods of a nil, zero or misconfigured Store, Memory or Forwarder return errors instead of panicking.
+// D4: the methods of a nil, zero or misconfigured Store or Forwarder return errors instead of panicking.
 func TestD4_NothingPanicsThatWasNotMadeRight(t *testing.T) {
 	for name, unusable := range map[string]any{
-		"nil store":                     (*outboxstore.Store)(nil),
-		"zero store":                    &outboxstore.Store{},
-		"store without a database":      outboxstore.New(nil),
-		"store on memory":               outboxstore.New(uow.NewMemory()),
-		"nil memory":                    (*outboxstore.Memory)(nil),
-		"zero memory":                   &outboxstore.Memory{},
-		"memory without a unit of work": outboxstore.NewMemory(nil),
-		"nil forwarder":                 (*outboxstore.Forwarder)(nil),
-		"zero forwarder":                &outboxstore.Forwarder{},
+		"nil store":                    (*outboxstore.Store)(nil),
+		"zero store":                   &outboxstore.Store{},
+		"store without a database":     outboxstore.New(nil),
+		"store with an invalid option": outboxstore.New(testdb.New(t).Work, outboxstore.MaxPayload(0)),
+		"nil forwarder":                (*outboxstore.Forwarder)(nil),
+		"zero forwarder":               &outboxstore.Forwarder{},
 	} {
 		v := reflect.ValueOf(unusable)
 		for i := range v.NumMethod() {

@@ -8,12 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A forwarder that has claimed a row again can name both leases in one write. As in a database, the row was not skipped.
-func TestMemoryReportsNoLostLeaseForARowThatItChanged(t *testing.T) {
-	outbox := outboxstore.NewMemory(uow.NewMemory())
+// A forwarder that has claimed a row again can name both leases in one write. The row was not skipped.
+func TestStoreReportsNoLostLeaseForARowThatItChanged(t *testing.T) {
+	outbox := newStore(t)
 	_, err := outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)
 
