@@ -144,6 +144,8 @@ func TestC6_FullQueueHoldsUpNobodyElse(t *testing.T) {
 
 // C6: a large backlog for a full queue does not delay other topics, although its rows keep becoming due.
 func TestC6_ManyWaitingRowsHoldUpNobodyElse(t *testing.T) {
+	testutil.Extended(t) // the backlog costs seconds of SQL
+
 	synctest.Test(t, func(t *testing.T) {
 		publisher := newLimitedPublisher()
 		enqueue, stop := startForwarding(t, publisher, outboxstore.ForwarderConfig{

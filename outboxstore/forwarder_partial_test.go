@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -250,6 +251,8 @@ func TestC6_LimitDependsOnTheErrorClass(t *testing.T) {
 
 // Failing rows accumulate, because they no longer become dead quickly.
 func TestC6_FailingBacklogDoesNotDelayHealthyMessages(t *testing.T) {
+	testutil.Extended(t) // the backlog costs seconds of SQL
+
 	for _, c := range []struct {
 		healthy       string // topic
 		interval      time.Duration
@@ -321,36 +324,42 @@ func TestC6_BusyTopicResumesSoon(t *testing.T) {
 
 func TestC15_UnavailablePartitionKeepsItsOrderWhileOthersContinue(t *testing.T) {
 	for _, keys := range []int{1, 60} {
-		synctest.Test(t, func(t *testing.T) {
-			o := newPartialOutage(t, outboxstore.Busy(delivery.ErrPartitionUnavailable))
-			cfg := outboxstore.ForwarderConfig{MaxRejections: 1}
-
-			for key := range keys {
-				o.add("orders", strconv.Itoa(key), fmt.Sprint("bad", key, "/1"), fmt.Sprint("bad", key, "/2"))
+		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
+			if keys > 1 {
+				testutil.Extended(t) // the backlog costs seconds of SQL
 			}
 
-			stop := o.run(cfg)
-			o.send(traffic{topic: "orders", every: time.Second, lasting: 2 * time.Minute})
-			stop()
-			defer o.run(cfg)()
+			synctest.Test(t, func(t *testing.T) {
+				o := newPartialOutage(t, outboxstore.Busy(delivery.ErrPartitionUnavailable))
+				cfg := outboxstore.ForwarderConfig{MaxRejections: 1}
 
-			o.send(traffic{topic: "orders", every: time.Second, lasting: 2 * time.Minute})
-			assert.Less(t, o.longestHealthyWait(), 5*time.Second)
+				for key := range keys {
+					o.add("orders", strconv.Itoa(key), fmt.Sprint("bad", key, "/1"), fmt.Sprint("bad", key, "/2"))
+				}
 
-			o.endOutage()
-			time.Sleep(70 * time.Second)
-			assert.Empty(t, o.dead())
+				stop := o.run(cfg)
+				o.send(traffic{topic: "orders", every: time.Second, lasting: 2 * time.Minute})
+				stop()
+				defer o.run(cfg)()
 
-			order := map[string]string{}
-			for _, id := range o.publishedBad() {
-				key, n, _ := strings.Cut(id, "/")
-				order[key] += n
-			}
+				o.send(traffic{topic: "orders", every: time.Second, lasting: 2 * time.Minute})
+				assert.Less(t, o.longestHealthyWait(), 5*time.Second)
 
-			require.Len(t, order, keys)
-			for key, got := range order {
-				assert.Equal(t, "12", got, key)
-			}
+				o.endOutage()
+				time.Sleep(70 * time.Second)
+				assert.Empty(t, o.dead())
+
+				order := map[string]string{}
+				for _, id := range o.publishedBad() {
+					key, n, _ := strings.Cut(id, "/")
+					order[key] += n
+				}
+
+				require.Len(t, order, keys)
+				for key, got := range order {
+					assert.Equal(t, "12", got, key)
+				}
+			})
 		})
 	}
 }

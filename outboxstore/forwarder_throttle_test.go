@@ -8,10 +8,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 func TestC6_BurstsOfFailuresDoNotStarveTheirTopic(t *testing.T) {
+	testutil.Extended(t) // the backlog costs seconds of SQL
+
 	// Without another healthy topic, the first burst looks like a broker outage.
 	for earlier, limit := range map[string]time.Duration{"orders": 22 * time.Second, "audit": 15 * time.Second} {
 		t.Run("after a message to "+earlier, func(t *testing.T) {
