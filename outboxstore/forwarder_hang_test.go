@@ -72,33 +72,35 @@ func (c *claimCounter) awaitThirdClaim() error {
 
 // C5: a blocked Publish call occupies only one worker, however often the row's lease expires.
 func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
-	source := &claimCounter{Store: newStore(t)}
-	publisher := newHangingPublisher()
-	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{
-		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Millisecond, Poll: 5 * time.Millisecond,
+	synctest.Test(t, func(t *testing.T) {
+		source := &claimCounter{Store: newStore(t)}
+		publisher := newHangingPublisher()
+		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{
+			Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Millisecond, Poll: 5 * time.Millisecond,
+		})
+		require.NoError(t, err)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
+		}()
+
+		defer func() {
+			close(publisher.release)
+			cancel()
+			<-stopped
+		}()
+
+		publishOrders(t, source.Store, "hang")
+		require.NoError(t, source.awaitThirdClaim())
+
+		publishOrders(t, source.Store, "good")
+
+		got := testutil.Receive(t, "a message from the other worker", publisher.got, testutil.Within(20*time.Second))
+		require.Equal(t, "good", got)
 	})
-	require.NoError(t, err)
-
-	ctx, cancel := context.WithCancel(t.Context())
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
-	}()
-
-	defer func() {
-		close(publisher.release)
-		cancel()
-		<-stopped
-	}()
-
-	publishOrders(t, source.Store, "hang")
-	require.NoError(t, source.awaitThirdClaim())
-
-	publishOrders(t, source.Store, "good")
-
-	got := testutil.Receive(t, "a message from the other worker", publisher.got, testutil.Within(20*time.Second))
-	require.Equal(t, "good", got)
 }
 
 // unrenewableSource is a Source whose lease renewals fail as if the database were unavailable.
@@ -111,42 +113,44 @@ func (unrenewableSource) Renew(context.Context, []outboxstore.Lease, time.Durati
 // C7, C6: if a lease expires during Publish because the database is unavailable, later rows of the ordering key do
 // not overtake that row. They are published once Publish returns.
 func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
-	work := testdb.New(t).Work
-	source := unrenewableSource{&claimCounter{Store: outboxstore.New(work)}}
-	publisher := newHangingPublisher()
-	forwarder, err := outboxstore.NewForwarder(queuetest.Intercept(source), publisher, outboxstore.ForwarderConfig{
-		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Hour, Poll: 5 * time.Millisecond,
-	})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		work := testdb.New(t).Work
+		source := unrenewableSource{&claimCounter{Store: outboxstore.New(work)}}
+		publisher := newHangingPublisher()
+		forwarder, err := outboxstore.NewForwarder(queuetest.Intercept(source), publisher, outboxstore.ForwarderConfig{
+			Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Hour, Poll: 5 * time.Millisecond,
+		})
+		require.NoError(t, err)
 
-	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-		for _, id := range []string{"hang", "later"} {
-			msg := message.NewMessageWithContext(ctx, id, nil)
-			outboxstore.SetOrderingKey(msg, "key")
-			if err := source.Publisher().Publish("orders", msg); err != nil {
-				return err
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			for _, id := range []string{"hang", "later"} {
+				msg := message.NewMessageWithContext(ctx, id, nil)
+				outboxstore.SetOrderingKey(msg, "key")
+				if err := source.Publisher().Publish("orders", msg); err != nil {
+					return err
+				}
 			}
-		}
-		return nil
-	}))
+			return nil
+		}))
 
-	ctx, cancel := context.WithCancel(t.Context())
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
-	}()
-	defer func() { cancel(); <-stopped }()
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
+		}()
+		defer func() { cancel(); <-stopped }()
 
-	claimErr := source.awaitThirdClaim()
-	overtaken := len(publisher.got)
-	close(publisher.release)
+		claimErr := source.awaitThirdClaim()
+		overtaken := len(publisher.got)
+		close(publisher.release)
 
-	require.NoError(t, claimErr, "the row comes again before its publisher's time is up")
-	require.Zero(t, overtaken, "the later row has overtaken")
+		require.NoError(t, claimErr, "the row comes again before its publisher's time is up")
+		require.Zero(t, overtaken, "the later row has overtaken")
 
-	got := testutil.Receive(t, "the key's later row", publisher.got, testutil.Within(20*time.Second))
-	require.Equal(t, "later", got)
+		got := testutil.Receive(t, "the key's later row", publisher.got, testutil.Within(20*time.Second))
+		require.Equal(t, "later", got)
+	})
 }
 
 // C5: when Publish blocks, the forwarder releases the later rows of that ordering key, so that it has room to
