@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
@@ -32,9 +33,10 @@ func BenchmarkAmbient(b *testing.B) {
 			b.Run("outside read", func(b *testing.B) { compare(b, direct.read, routed.read) })
 
 			b.Run("outside read while busy", func(b *testing.B) { // each call then reads its call stack
+				other := testdb.New(b).Work
 				began := make(chan struct{})
 				go func() {
-					_ = uow.NewMemory().Do(b.Context(), func(ctx context.Context) error {
+					_ = other.Do(b.Context(), func(ctx context.Context) error {
 						close(began)
 						<-ctx.Done()
 						return nil

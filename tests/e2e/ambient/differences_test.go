@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
@@ -247,6 +248,6 @@ func TestA29_DryRunLogsOutsideHandlers(t *testing.T) {
 		return nil
 	})))
 
-	require.NoError(t, uow.NewMemory().Do(t.Context(), write))
+	require.NoError(t, testdb.New(t).Work.Do(t.Context(), write))
 	require.Contains(t, out.String(), "the transaction in the context is on another pool")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -181,7 +182,7 @@ func TestA29_RowsCanFeedAnotherGoroutinesTransaction(t *testing.T) {
 func TestA29_RefusalInAnotherGoroutineFailsTheUnitOfWork(t *testing.T) {
 	onDrivers(t, []string{"sqlite", "pgxpool"}, func(t *testing.T, f *fixture) {
 		db := f.open(t)
-		require.ErrorIs(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
+		require.ErrorIs(t, testdb.New(t).Work.Do(t.Context(), func(ctx context.Context) error {
 			require.Error(t, inGoroutine(func() error { return db.exec(ctx, insert("a")) }))
 			return nil
 		}), uow.ErrNoTransaction)

@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -35,6 +36,7 @@ type publishing struct {
 
 type publishers struct {
 	work        *uow.UnitOfWork
+	otherWork   *uow.UnitOfWork // on another database
 	outbox      *outboxstore.Store
 	plain, auto message.Publisher
 	ended       context.Context // of an earlier unit of work, and canceled
@@ -106,7 +108,7 @@ var publishings = []publishing{
 		return errors.Join(stage(ctx), p.auto.Publish("events", event(collecting, "a")))
 	}},
 	{name: "another unit of work", dryRun: "a", ambient: "failed", run: func(_ context.Context, p *publishers) error {
-		return uow.NewMemory().Do(context.Background(), func(ctx context.Context) error {
+		return p.otherWork.Do(context.Background(), func(ctx context.Context) error {
 			p.site = nextLine()
 			return p.auto.Publish("events", event(ctx, "a"))
 		})
@@ -159,6 +161,8 @@ func runPublishings(t *testing.T, s stage, mode string) {
 	outbox := outboxstore.New(s.work)
 
 	p := publishers{work: s.work, outbox: outbox, plain: outbox.Publisher(), auto: outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})}
+	p.otherWork = testdb.New(t).Work
+
 	delivery, cancel := context.WithCancel(t.Context())
 	require.NoError(t, s.work.Do(delivery, func(ctx context.Context) error {
 		p.ended = ctx //nolint:fatcontext // it must outlive its transaction

@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -112,9 +113,9 @@ func TestA29_B14_RejectedCallRunsNoDeadHook(t *testing.T) {
 func TestA29_IgnoredPublishWithoutTheContextFailsDo(t *testing.T) {
 	t.Parallel()
 
-	work := uow.NewMemory()
-	outbox := outboxstore.NewMemory(work)
-	store := inboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	outbox := outboxstore.New(work)
+	store := inboxstore.New(work)
 	lost := context.Background()
 
 	calls := map[string]func(ctx context.Context) error{
@@ -160,77 +161,60 @@ func runInHandler(t *testing.T, work *uow.UnitOfWork, fn func(ctx context.Contex
 func TestA29_DoWithoutTheContextFailsOnlyOnTheHandlersPool(t *testing.T) {
 	t.Parallel()
 
-	for name, work := range map[string]*uow.UnitOfWork{"memory": uow.NewMemory(), "postgres": newFixture(t, "pgx", 4).work} {
-		other := uow.NewMemory()
-		lost := context.Background()
-		detachedEarly := uow.Detach(lost)
-		doAgain := func(ctx context.Context) error { return work.Do(ctx, doNothing) }
+	work := newFixture(t, "pgx", 4).work
+	other := testdb.New(t).Work
+	lost := context.Background()
+	detachedEarly := uow.Detach(lost)
+	doAgain := func(ctx context.Context) error { return work.Do(ctx, doNothing) }
 
-		rejected := map[string]func() error{
-			"same unit of work":         func() error { return doAgain(lost) },
-			"another level":             func() error { return work.WithIsolation(sql.LevelSerializable).Do(lost, doNothing) },
-			"in a Do on another pool":   func() error { return other.Do(lost, doAgain) },
-			"in a detached transaction": func() error { return work.Do(detachedEarly, func(context.Context) error { return doAgain(lost) }) },
-		}
-		for how, call := range rejected {
-			t.Run(name+"/rejected/"+how, func(t *testing.T) {
-				err := runInHandler(t, work, func(context.Context) error {
-					require.ErrorIs(t, call(), uow.ErrLostContext)
-					return nil
-				})
-
-				require.ErrorIs(t, err, uow.ErrLostContext)
+	rejected := map[string]func() error{
+		"same unit of work":         func() error { return doAgain(lost) },
+		"another level":             func() error { return work.WithIsolation(sql.LevelSerializable).Do(lost, doNothing) },
+		"in a Do on another pool":   func() error { return other.Do(lost, doAgain) },
+		"in a detached transaction": func() error { return work.Do(detachedEarly, func(context.Context) error { return doAgain(lost) }) },
+	}
+	for how, call := range rejected {
+		t.Run("rejected/"+how, func(t *testing.T) {
+			err := runInHandler(t, work, func(context.Context) error {
+				require.ErrorIs(t, call(), uow.ErrLostContext)
+				return nil
 			})
-		}
 
-		allowed := map[string]func() error{
-			"another pool":                     func() error { return other.Do(lost, doNothing) },
-			"read-only":                        func() error { return work.Do(lost, doNothing, uow.ReadOnly()) },
-			"detached before the handler":      func() error { return doAgain(detachedEarly) },
-			"in a detached Do on another pool": func() error { return other.Do(detachedEarly, doAgain) },
-		}
-		for how, call := range allowed {
-			t.Run(name+"/allowed/"+how, func(t *testing.T) {
-				require.NoError(t, runInHandler(t, work, func(context.Context) error { return call() }))
-			})
-		}
+			require.ErrorIs(t, err, uow.ErrLostContext)
+		})
+	}
+
+	allowed := map[string]func() error{
+		"another pool":                     func() error { return other.Do(lost, doNothing) },
+		"read-only":                        func() error { return work.Do(lost, doNothing, uow.ReadOnly()) },
+		"detached before the handler":      func() error { return doAgain(detachedEarly) },
+		"in a detached Do on another pool": func() error { return other.Do(detachedEarly, doAgain) },
+	}
+	for how, call := range allowed {
+		t.Run("allowed/"+how, func(t *testing.T) {
+			require.NoError(t, runInHandler(t, work, func(context.Context) error { return call() }))
+		})
 	}
 }
 
 func TestA29_OperatorsMethodsNeedNoContext(t *testing.T) {
 	t.Parallel()
 
-	type inboxOperator interface {
-		Pause(context.Context, inbox.Pause) (bool, error)
-		Cancel(context.Context, string, string) (inbox.ChangeResult, error)
-		Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
-	}
-	type outboxOperator interface {
-		Cancel(context.Context, string, string) (inbox.ChangeResult, error)
-		Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
-	}
-
-	operate := func(t *testing.T, work *uow.UnitOfWork, in inboxOperator, out outboxOperator) {
-		require.NoError(t, runInHandler(t, work, func(context.Context) error {
-			ctx := context.Background()
-			must(in.Pause(ctx, inbox.Pause{Name: "mail"}))
-			must(in.Cancel(ctx, "mail", "a"))
-			must(in.Erase(ctx, inbox.Erasure{MessageID: "a"}))
-			must(out.Cancel(ctx, "events", "a"))
-			must(out.Erase(ctx, inbox.Erasure{MessageID: "a"}))
-			return nil
-		}))
-	}
-
-	t.Run("memory", func(t *testing.T) {
-		work := uow.NewMemory()
-		operate(t, work, inboxstore.NewMemory(work), outboxstore.NewMemory(work))
-	})
-
 	for _, driver := range []string{"pgx", "mariadb", "pgxpool"} {
 		t.Run(driver, func(t *testing.T) {
 			work := newFixture(t, driver, 4).work
-			operate(t, work, inboxstore.New(work), outboxstore.New(work))
+			in := inboxstore.New(work)
+			out := outboxstore.New(work)
+
+			require.NoError(t, runInHandler(t, work, func(context.Context) error {
+				ctx := context.Background()
+				must(in.Pause(ctx, inbox.Pause{Name: "mail"}))
+				must(in.Cancel(ctx, "mail", "a"))
+				must(in.Erase(ctx, inbox.Erasure{MessageID: "a"}))
+				must(out.Cancel(ctx, "events", "a"))
+				must(out.Erase(ctx, inbox.Erasure{MessageID: "a"}))
+				return nil
+			}))
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -217,6 +218,7 @@ func TestA29_SavepointsEndAsTransactionsDo(t *testing.T) {
 func TestA29_JoinKeepsItsSavepointAndItsConflict(t *testing.T) {
 	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
 		db := f.open(t)
+		other := testdb.New(t).Work
 
 		join := func(fn func(context.Context) error) error {
 			tx, err := f.pool.BeginTx(t.Context(), nil)
@@ -232,7 +234,7 @@ func TestA29_JoinKeepsItsSavepointAndItsConflict(t *testing.T) {
 			require.NoError(t, err)
 
 			require.Equal(t, errInjected, f.work.Do(ctx, func(ctx context.Context) error {
-				return uow.NewMemory().Do(ctx, func(ctx context.Context) error {
+				return other.Do(ctx, func(ctx context.Context) error {
 					_, err := uow.TxOr[sqlDBTX](ctx, f.work, f.pool)
 					return cmp.Or(err, errInjected)
 				})
