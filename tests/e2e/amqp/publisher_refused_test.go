@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // C6: an unroutable message is rejected without affecting other messages in flight. The error names
@@ -212,8 +212,8 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	require.ErrorIs(t, err, outboxstore.ErrBusy)
 	require.NotErrorIs(t, err, outboxstore.ErrRejected)
 
-	work := uow.NewMemory()
-	out := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	out := outboxstore.New(work)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		for i := range 5 {
 			msg := message.NewMessageWithContext(ctx, fmt.Sprint("full", i), nil)

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // B6: with NoRequeueOnNack and no dead-letter exchange, the inbox stores a failed message.
@@ -43,7 +43,7 @@ func TestB6_NoRequeueOnNackWithoutAnExchangeLosesNothing(t *testing.T) {
 			require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(queue, messages(1)...))
 			cfg.Consume.NoRequeueOnNack = true
 
-			store := inboxstore.NewMemory(uow.NewMemory())
+			store := inboxstore.New(testdb.New(t).Work)
 			r, err := router.New(router.Config{Inbox: store, Retry: router.Retry{Tries: 1}}, watermill.NopLogger{})
 			require.NoError(t, err)
 

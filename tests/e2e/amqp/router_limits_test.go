@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // A20: watermill-amqp with NoRequeueOnNack loses no message of a backlog at shutdown.
@@ -27,7 +27,7 @@ func TestA20_ShutdownKeepsTheBacklogOfWatermillAMQP(t *testing.T) {
 	const count = 200
 	cfg := queueConfig(t)
 	name := topic()
-	store := inboxstore.NewMemory(uow.NewMemory())
+	store := inboxstore.New(testdb.New(t).Work)
 	channel := bare(t, cfg.Connection.AmqpURI)
 	declare(t, channel, name)
 	require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(name, messages(count)...))
@@ -78,7 +78,9 @@ func TestB6_RetriesShareAnExplicitInFlight(t *testing.T) {
 			full := make(chan struct{})
 			fill := sync.OnceFunc(func() { time.AfterFunc(100*time.Millisecond, func() { close(full) }) })
 			runRouter(t, func(r *router.Router) {
-				r.AddConsumerHandler("billing", queue, newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: c.inFlight}), func(msg *message.Message) error {
+				subscriber := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: c.inFlight})
+				leased := router.SubscriberConfig{Mode: router.Leased} // on SQLite, transactional handlers take turns
+				r.AddConsumerHandler("billing", queue, router.Configure(subscriber, leased), func(msg *message.Message) error {
 					if _, again := failed.LoadOrStore(msg.UUID, true); !again && failures.Add(1) <= 10 {
 						return errors.New("unavailable")
 					}

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // The tracer provider is global, so this test is not parallel.
@@ -30,14 +30,14 @@ func TestC12_SpansNameTheBrokerInsideAWrapper(t *testing.T) {
 
 	cfg := queueConfig(t)
 	queue := topic()
-	work := uow.NewMemory()
+	work := testdb.New(t).Work
 	declare(t, bare(t, cfg.Connection.AmqpURI), queue)
-	outbox := outboxstore.NewMemory(work)
+	outbox := outboxstore.New(work)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return outbox.Stage(ctx, queue, messages(1)...) }))
 
 	publisher := struct{ message.Publisher }{newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})}
 	subscriber := struct{ message.Subscriber }{newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})}
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outbox, Publisher: publisher}, watermill.NopLogger{})
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: publisher}, watermill.NopLogger{})
 	require.NoError(t, err)
 
 	r.AddConsumerHandler("billing", queue, subscriber, func(*message.Message) error { return nil })

@@ -16,12 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func strictRouter(t *testing.T, accepted ...string) *router.Router {
 	r, err := router.New(router.Config{
-		Inbox: inboxstore.NewMemory(uow.NewMemory()), Strict: true, AcceptWarnings: accepted,
+		Inbox: inboxstore.New(testdb.New(t).Work), Strict: true, AcceptWarnings: accepted,
 		Accepted: inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond}, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}},
 	}, nil)
 	require.NoError(t, err)
@@ -157,7 +157,7 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 
 func TestA27_SharedQueueIsRejectedOnlyForDifferentConsumers(t *testing.T) {
 	newRouter := func(t *testing.T, inbox router.Switch) *router.Router {
-		r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), EnableInbox: inbox}, testlog.New())
+		r, err := router.New(router.Config{Inbox: inboxstore.New(testdb.New(t).Work), EnableInbox: inbox}, testlog.New())
 		require.NoError(t, err)
 		return r
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // advisedSubscriber describes the only handler of a strict router.
@@ -37,7 +37,7 @@ func (a advisedSubscriber) startupLog(t *testing.T, queue string) *testlog.Logge
 // start is like startupLog, but returns the error of the startup.
 func (a advisedSubscriber) start(t *testing.T, queue string) (*testlog.Logger, error) {
 	log := testlog.New()
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), Strict: true}, log)
+	r, err := router.New(router.Config{Inbox: inboxstore.New(testdb.New(t).Work), Strict: true}, log)
 	require.NoError(t, err)
 
 	var s message.Subscriber

@@ -15,25 +15,30 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// runRouter runs a router with memory stores until the test ends.
+// runRouter runs a router on a private SQLite database until the test ends.
 func runRouter(t *testing.T, add func(*router.Router)) *testlog.Logger {
-	return runRouterOn(t, inboxstore.NewMemory(uow.NewMemory()), add)
+	return runRouterOn(t, inboxstore.New(testdb.New(t).Work), add)
 }
 
-func runRouterOn(t *testing.T, store *inboxstore.Memory, add func(*router.Router)) *testlog.Logger {
+func runRouterOn(t *testing.T, store *inboxstore.Store, add func(*router.Router)) *testlog.Logger {
 	log := testlog.New()
 	r, err := router.New(router.Config{
 		Inbox: store, Accepted: inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond},
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}, MaxAttempts: -1},
+
+		AcceptWarnings: []string{"database_can_lose_messages"}, // the PostgreSQL server does not flush its commits
 	}, log)
 	require.NoError(t, err)
 
@@ -172,7 +177,7 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 
 func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
 	q := newKeyedQueue(t, nil)
-	store := inboxstore.NewMemory(uow.NewMemory())
+	store := inboxstore.New(testdb.New(t).Work)
 	ids := series("a", 40)
 
 	var failed sync.Map
@@ -206,7 +211,10 @@ func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 
 	ran := make(chan string, 8)
 	result := make(chan error, 1)
-	runRouter(t, func(r *router.Router) {
+
+	// One handler waits in its transaction while another commits, which SQLite does not allow.
+	store := inboxstore.New(uow.New(uow.SQLX(fixture.NewPostgres(t)), dialect.Postgres))
+	runRouterOn(t, store, func(r *router.Router) {
 		s := router.Configure(newSubscriber(t, q.cfg), router.SubscriberConfig{OrderingKey: keyOfID})
 		r.AddConsumerHandler("billing", q.name, s, func(msg *message.Message) error {
 			ran <- string(msg.Payload)

@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // sealed is a custom marshaler that cannot read message m0 while broken is set.
@@ -44,8 +44,8 @@ func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broke
 	broken = new(atomic.Bool)
 	handled = make(chan string, 10)
 	cfg.Marshaler = sealed{broken: broken}
-	work := uow.NewMemory()
-	settings := router.Config{UnitOfWork: work, Inbox: inboxstore.NewMemory(work)}
+	work := testdb.New(t).Work
+	settings := router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}
 	with(&settings)
 	r, err := router.New(settings, log)
 	require.NoError(t, err)
@@ -68,8 +68,8 @@ func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broke
 // A11, B7: a message that a custom marshaler cannot read is stored as dead and does not block the queue. A replay
 // unmarshals it again, and skips it if it was already handled.
 func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
-	var store *inboxstore.Memory
-	send, broken, handled, log, stop := unreading(t, func(cfg *router.Config) { store = cfg.Inbox.(*inboxstore.Memory) })
+	var store *inboxstore.Store
+	send, broken, handled, log, stop := unreading(t, func(cfg *router.Config) { store = cfg.Inbox.(*inboxstore.Store) })
 	broken.Store(true)
 	send(2)
 	require.Equal(t, "m1 opened: {}", testutil.Receive(t, "the readable message", handled, promptly))
