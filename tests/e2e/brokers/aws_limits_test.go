@@ -29,13 +29,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // forwardOnce passes msg through an outbox, and returns its row. One rejection makes the row dead.
 func forwardOnce(t *testing.T, publisher message.Publisher, logger watermill.LoggerAdapter, topic string, msg *message.Message) outboxstore.Row {
-	work := uow.NewMemory()
-	store := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	store := outboxstore.New(work)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return store.Stage(ctx, topic, msg) }))
 	f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: logger, MaxRejections: 1})
 	require.NoError(t, err)
@@ -140,8 +140,8 @@ func TestAWSLimitsApplyToPublishEach(t *testing.T) {
 	t.Parallel()
 
 	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
-	work := uow.NewMemory()
-	store := outboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	store := outboxstore.New(work)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return store.Stage(ctx, s.topic, withPayload("\xc8"), message.NewMessage("text", []byte("{}")))
 	}))

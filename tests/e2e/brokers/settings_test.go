@@ -26,7 +26,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // The warnings depend on unexported fields of other modules, so these tests use the real types.
@@ -63,7 +63,7 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 			wrapped, err := message.MessageTransformPublisherDecorator(func(*message.Message) {})(publisher)
 			require.NoError(t, err)
 
-			outbox := outboxstore.NewMemory(uow.NewMemory())
+			outbox := outboxstore.New(testdb.New(t).Work)
 			for _, p := range []message.Publisher{publisher, wrapped} {
 				forwarding := testlog.New()
 				routing := testlog.New()
@@ -180,7 +180,7 @@ func TestRouterLogsTheWarningsOfASubscriber(t *testing.T) {
 	subscriber, err := wmnats.NewSubscriber(wmnats.SubscriberConfig{URL: url, JetStream: wmnats.JetStreamConfig{AutoProvision: true}}, quiet)
 	require.NoError(t, err)
 
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}, log)
+	r, err := router.New(router.Config{Inbox: inboxstore.New(testdb.New(t).Work)}, log)
 	require.NoError(t, err)
 	r.AddConsumerHandler(billing, "orders", subscriber, func(*message.Message) error { return nil })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func TestDocumentedSetupsStartUnderStrict(t *testing.T) {
@@ -39,8 +39,8 @@ func TestStrictDoesNotSubscribeWithAnUnsafeSubscriber(t *testing.T) {
 	require.NoError(t, err)
 	defer publisher.Close()
 
-	work := uow.NewMemory()
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(work), Publisher: publisher, Strict: true}, nil)
+	work := testdb.New(t).Work
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Strict: true}, nil)
 	require.NoError(t, err)
 	r.Router.AddNoPublisherHandler(billing, "orders", subscriber, func(*message.Message) error { return nil })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
