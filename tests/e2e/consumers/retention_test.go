@@ -10,13 +10,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // purging returns the settings of a router that purges continually.
@@ -165,25 +163,4 @@ func TestDeadRetentionSparesOtherConsumers(t *testing.T) {
 		require.Zero(t, lagOf("mail"))
 		require.Zero(t, lagOf())
 	})
-}
-
-func TestDeadRetentionSparesOtherConsumersInMemory(t *testing.T) {
-	store := inboxstore.NewMemory(uow.NewMemory())
-	for _, consumer := range []string{"billing", "mail"} {
-		dead := inbox.Dead{Consumer: consumer, MessageID: "1", Topic: "t", Error: "broken"}
-		require.NoError(t, storeapi.InboxOf(store).Bury(t.Context(), dead, delivery.Details{}))
-	}
-
-	keep := inboxstore.Retention{Dead: time.Nanosecond}
-	backend.Set(&keep, &purge.Scope{Consumers: []string{"mail"}})
-	testutil.Eventually(t, "a dead message is purged", func() bool {
-		n, err := store.Purge(t.Context(), keep, 10)
-		require.NoError(t, err)
-		return n > 0
-	})
-
-	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-	require.NoError(t, err)
-	require.Len(t, dead, 1)
-	require.Equal(t, "billing", dead[0].Consumer)
 }

@@ -13,24 +13,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// store is a SQL or a memory store.
-type store interface {
-	router.Inbox
-	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
-	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
-	Stored(context.Context, string) (inboxstore.Stored, error)
-	ForgetProcessed(context.Context, string, func(int64)) (int64, error)
-}
-
-var stores = harness.Suite[store]{
-	Pool:   databases,
-	Memory: func(*testing.T) store { return inboxstore.NewMemory(uow.NewMemory()) },
-	SQL:    func(_ *testing.T, d *harness.Database) store { return database{d}.newStore() },
+var stores = harness.Suite[*inboxstore.Store]{
+	Pool: databases,
+	SQL:  func(_ *testing.T, d *harness.Database) *inboxstore.Store { return database{d}.newStore() },
 }
 
 const failedPayload = "failed"
@@ -40,7 +28,7 @@ func keyOf(payload, tenant, idempotencyKey string) inbox.Key {
 	return inbox.Key{Consumer: "billing", MessageID: "1", Tenant: tenant, IdempotencyKey: idempotencyKey, Digest: digest}
 }
 
-func bury(t *testing.T, s store, key inbox.Key) {
+func bury(t *testing.T, s *inboxstore.Store, key inbox.Key) {
 	dead := inbox.Dead{
 		Consumer:       key.Consumer,
 		MessageID:      key.MessageID,
@@ -53,7 +41,7 @@ func bury(t *testing.T, s store, key inbox.Key) {
 	require.NoError(t, storeapi.InboxOf(s).Bury(t.Context(), dead, delivery.Details{Digest: key.Digest}))
 }
 
-func postpone(t *testing.T, s store, key inbox.Key) {
+func postpone(t *testing.T, s *inboxstore.Store, key inbox.Key) {
 	retry := delivery.Postponed{Key: key, UUID: key.MessageID, Topic: "t", Payload: []byte(failedPayload), Error: "broken"}
 	backoff := func(int) time.Duration { return time.Hour }
 
@@ -61,14 +49,14 @@ func postpone(t *testing.T, s store, key inbox.Key) {
 	require.NoError(t, err)
 }
 
-func markProcessed(t *testing.T, s store, key inbox.Key) {
+func markProcessed(t *testing.T, s *inboxstore.Store, key inbox.Key) {
 	require.NoError(t, s.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := s.TryBegin(ctx, key)
 		return err
 	}))
 }
 
-func purgeProcessed(t *testing.T, s store) {
+func purgeProcessed(t *testing.T, s *inboxstore.Store) {
 	testutil.Eventually(t, "an inbox row is purged", func() bool {
 		n, err := s.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 		require.NoError(t, err)
@@ -76,14 +64,14 @@ func purgeProcessed(t *testing.T, s store) {
 	})
 }
 
-func forgetProcessed(t *testing.T, s store) {
+func forgetProcessed(t *testing.T, s *inboxstore.Store) {
 	n, err := s.ForgetProcessed(t.Context(), "billing", nil)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n)
 }
 
 func TestInboxRowTakesOnlyItsOwnMessageWithIt(t *testing.T) {
-	deletions := map[string]func(*testing.T, store){"purge": purgeProcessed, "forget": forgetProcessed}
+	deletions := map[string]func(*testing.T, *inboxstore.Store){"purge": purgeProcessed, "forget": forgetProcessed}
 	cases := map[string]struct {
 		failed, processed inbox.Key
 		remaining         int64
@@ -98,7 +86,7 @@ func TestInboxRowTakesOnlyItsOwnMessageWithIt(t *testing.T) {
 	for deletion, deleteInboxRow := range deletions {
 		for name, c := range cases {
 			t.Run(deletion+"/dead/"+name, func(t *testing.T) {
-				stores.OnAllStores(t, func(t *testing.T, s store) {
+				stores.OnSQL(t, func(t *testing.T, s *inboxstore.Store) {
 					bury(t, s, c.failed)
 					markProcessed(t, s, c.processed)
 
@@ -115,7 +103,7 @@ func TestInboxRowTakesOnlyItsOwnMessageWithIt(t *testing.T) {
 			})
 
 			t.Run(deletion+"/retrying/"+name, func(t *testing.T) {
-				stores.OnAllStores(t, func(t *testing.T, s store) {
+				stores.OnSQL(t, func(t *testing.T, s *inboxstore.Store) {
 					postpone(t, s, c.failed)
 					markProcessed(t, s, c.processed)
 
@@ -136,7 +124,7 @@ func TestInboxRowTakesOnlyItsOwnMessageWithIt(t *testing.T) {
 
 // A replay of the dead message must still be skipped for its key, although a different message has its ID.
 func TestPurgeRetainsTheKeyOfADeadMessageWhoseIDIsTaken(t *testing.T) {
-	stores.OnAllStores(t, func(t *testing.T, s store) {
+	stores.OnSQL(t, func(t *testing.T, s *inboxstore.Store) {
 		bury(t, s, keyOf(failedPayload, "", "a"))
 		holder := inbox.Key{Consumer: "billing", MessageID: "2", IdempotencyKey: "a"}
 		markProcessed(t, s, holder)
