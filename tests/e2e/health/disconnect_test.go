@@ -17,10 +17,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -63,8 +66,16 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 				return subscriber.Subscribe(ctx, topic)
 			}}
 
+			// The handlers are in their transactions together, which SQLite does not allow.
+			work := uow.New(uow.SQLX(fixture.NewPostgres(t)), dialect.Postgres)
+
 			// Without an inbox, as without a database, the router cannot store an interrupted message.
-			r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), EnableInbox: router.Off, CloseTimeout: 2 * time.Second}, watermill.NopLogger{})
+			r, err := router.New(router.Config{
+				Inbox:          inboxstore.New(work),
+				EnableInbox:    router.Off,
+				CloseTimeout:   2 * time.Second,
+				AcceptWarnings: []string{"database_can_lose_messages"},
+			}, watermill.NopLogger{})
 			require.NoError(t, err)
 
 			for i := range c.handlers {
@@ -152,7 +163,7 @@ func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
 		}
 	}}
 
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), CloseTimeout: 8 * time.Second}, logger)
+	r, err := router.New(router.Config{Inbox: inboxstore.New(testdb.New(t).Work), CloseTimeout: 8 * time.Second}, logger)
 	require.NoError(t, err)
 	r.AddConsumerHandler("billing", q.name, source, func(*message.Message) error { return nil })
 

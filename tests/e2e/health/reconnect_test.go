@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // newReconnectingSubscriber returns a subscriber of watermill-amqp that the router must close.
@@ -66,7 +66,7 @@ func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 	first := subscriber.Connection()
 
 	r, err := router.New(router.Config{
-		Inbox:          inboxstore.NewMemory(uow.NewMemory()),
+		Inbox:          inboxstore.New(testdb.New(t).Work),
 		CloseTimeout:   4 * wait,
 		AcceptWarnings: []string{"rabbitmq_queue_not_durable"},
 	}, nil)
