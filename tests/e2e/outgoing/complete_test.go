@@ -24,7 +24,7 @@ func (s *service) publishing(id string) func(context.Context) error {
 func TestA15_OnCompleteNeedsARunningHandlerOrATransaction(t *testing.T) {
 	for name, start := range map[string]mode{"transactional": transactional, "leased": leased} {
 		t.Run(name, func(t *testing.T) {
-			suite.OnAllStores(t, func(t *testing.T, s *service) {
+			suite.OnSQL(t, func(t *testing.T, s *service) {
 				contexts := make(chan context.Context, 1)
 				start(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 					contexts <- context.WithoutCancel(msg.Context())
@@ -42,7 +42,7 @@ func TestA15_OnCompleteNeedsARunningHandlerOrATransaction(t *testing.T) {
 }
 
 func TestA15_OnCompleteJoinsALeasedHandlersOwnTransaction(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		leased(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 			_ = s.work.Do(msg.Context(), func(ctx context.Context) error {
 				_ = middleware.OnComplete(ctx, s.publishing("rolled back"))

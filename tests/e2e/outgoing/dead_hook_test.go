@@ -25,7 +25,7 @@ func (s *service) storeOriginals() {
 func TestB14_ReturnedConflictRunsNoHook(t *testing.T) {
 	for name, start := range modes {
 		t.Run(name, func(t *testing.T) {
-			suite.OnAllStores(t, func(t *testing.T, s *service) {
+			suite.OnSQL(t, func(t *testing.T, s *service) {
 				s.storeOriginals()
 				start(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 					if msg.UUID != "17" {
@@ -45,7 +45,7 @@ func TestB14_ReturnedConflictRunsNoHook(t *testing.T) {
 func TestB14_ReplacedConflictRunsNoHook(t *testing.T) {
 	for _, way := range []string{"Publish", "Stage", "inbox Publish"} {
 		t.Run(way, func(t *testing.T) {
-			suite.InMemory(t, func(t *testing.T, s *service) {
+			suite.OnFakeClock(t, func(t *testing.T, s *service) {
 				s.storeOriginals()
 				transactional(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 					if s.publishFuncs()[way](msg.Context(), event(msg.Context(), "billed", "crm")) != nil {
@@ -63,7 +63,7 @@ func TestB14_ReplacedConflictRunsNoHook(t *testing.T) {
 }
 
 func TestB14_HandlerThatToleratesAConflictCommits(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		s.storeOriginals()
 		transactional(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
@@ -83,7 +83,7 @@ func TestB14_HandlerThatToleratesAConflictCommits(t *testing.T) {
 
 // The context of a batch is that of its first message, which has failed for its own reason.
 func TestB14_ConflictInABatchSparesTheOtherHooks(t *testing.T) {
-	suite.InMemory(t, func(t *testing.T, s *service) {
+	suite.OnFakeClock(t, func(t *testing.T, s *service) {
 		s.storeOriginals()
 		runs := map[string]int{}
 		batch(s, "events", func(msg *message.Message) ([]*message.Message, error) {

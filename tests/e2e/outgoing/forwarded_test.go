@@ -43,7 +43,7 @@ func (s *service) awaitOutboxState(state outboxstore.State) {
 
 // A forwarder repeats a message after a crash or a Republish.
 func TestF3_InboxSkipsAForwardedDuplicateOfACanceledMessage(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		publisher := s.inboxPublisher(inboxstore.PublisherConfig{Own: true})
 		require.NoError(t, publisher.Publish("orders", event(t.Context(), "17", "")))
 		_, err := s.inbox.Cancel(t.Context(), "orders", "17")
@@ -60,7 +60,7 @@ func TestF3_InboxSkipsAForwardedDuplicateOfACanceledMessage(t *testing.T) {
 
 // Nothing else is published, so the forwarder would take an unclassified error for an outage.
 func TestC1_InboxRejectsAForwardedConflict(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		publisher := s.inboxPublisher(inboxstore.PublisherConfig{Own: true})
 		require.NoError(t, publisher.Publish("orders", message.NewMessage("17", []byte("another payload"))))
 

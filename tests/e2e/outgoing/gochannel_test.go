@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -59,7 +58,7 @@ func (s *service) commit(topic string, ids ...string) {
 		envelopes = append(envelopes, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(id, nil)})
 	}
 
-	_, err := s.outbox.(*outboxstore.Store).AppendOwn(s.t.Context(), envelopes...)
+	_, err := s.outbox.AppendOwn(s.t.Context(), envelopes...)
 	require.NoError(s.t, err)
 }
 
@@ -68,7 +67,7 @@ func (s *service) awaitEmptyOutbox() {
 	s.t.Helper()
 
 	testutil.EventuallyEqual(s.t, "an empty outbox", outboxstore.Stats{}, func() outboxstore.Stats {
-		stats, err := s.outbox.(*outboxstore.Store).Stats(s.t.Context())
+		stats, err := s.outbox.Stats(s.t.Context())
 		require.NoError(s.t, err)
 		return stats
 	}, testutil.Every(20*time.Millisecond), testutil.Showing(s.log.String))
@@ -165,8 +164,7 @@ func TestC5_BacklogWaitsForAnotherRoutersHandler(t *testing.T) {
 
 func TestC5_StoredMessageLeavesTheOutbox(t *testing.T) {
 	onChannels(t, func(t *testing.T, s *service, cfg gochannel.Config) {
-		store := s.inbox.(*inboxstore.Store)
-		_, err := store.Pause(t.Context(), inbox.Pause{Name: "paused"})
+		_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "paused"})
 		require.NoError(t, err)
 		s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}
 
@@ -180,14 +178,14 @@ func TestC5_StoredMessageLeavesTheOutbox(t *testing.T) {
 		s.awaitEmptyOutbox()
 
 		for _, id := range ids {
-			found, err := store.Find(t.Context(), inbox.Lookup{Consumer: "failing", MessageID: id})
+			found, err := s.inbox.Find(t.Context(), inbox.Lookup{Consumer: "failing", MessageID: id})
 			require.NoError(t, err)
 			require.Len(t, found, 1)
 			require.Equal(t, "retrying", found[0].StateName())
 		}
 
 		require.Zero(t, handled.Count())
-		_, err = store.Resume(t.Context(), "paused")
+		_, err = s.inbox.Resume(t.Context(), "paused")
 		require.NoError(t, err)
 		testutil.EventuallyEqual(t, "the paused messages", ids, func() []string { return sortedIDs(handled) })
 	})

@@ -1,4 +1,4 @@
-// Package outgoing_test checks, on every store, which messages a handler or a Do callback may send: repeated IDs, the
+// Package outgoing_test checks, on every database, which messages a handler or a Do callback may send: repeated IDs, the
 // handler's own ID, and the effect of a conflict on the dead hook.
 package outgoing_test
 
@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -27,37 +28,17 @@ var databases = &harness.Pool{PostgresDriver: "postgres", Connections: 8}
 func TestMain(m *testing.M) { databases.Main(m) }
 
 var suite = harness.Suite[*service]{
-	Pool: databases,
-	Memory: func(t *testing.T) *service {
-		work := uow.NewMemory()
-		return newService(t, work, inboxstore.NewMemory(work), outboxstore.NewMemory(work))
-	},
-	SQL: func(t *testing.T, d *harness.Database) *service {
-		work := uow.New(d.Beginner, d.Dialect)
-		return newService(t, work, inboxstore.New(work), outboxstore.New(work))
-	},
-}
-
-type inboxStore interface {
-	router.Inbox
-	ListDead(ctx context.Context, filter inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
-	Stored(ctx context.Context, consumer string) (inboxstore.Stored, error)
-	Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error)
-}
-
-type outboxStore interface {
-	router.Outbox
-	Append(ctx context.Context, envelopes ...outboxstore.Envelope) ([]outboxstore.Result, error)
-	Publisher(cfg ...outboxstore.PublisherConfig) message.Publisher
-	List(ctx context.Context, filter outboxstore.Filter) ([]outboxstore.Row, error)
+	Pool:    databases,
+	Private: func(t *testing.T) *service { return newService(t, testdb.New(t).Work) },
+	SQL:     func(t *testing.T, d *harness.Database) *service { return newService(t, uow.New(d.Beginner, d.Dialect)) },
 }
 
 // service has the handler "billing", which reads the topic "orders". A message is dead after its first failure.
 type service struct {
 	t      *testing.T
 	work   *uow.UnitOfWork
-	inbox  inboxStore
-	outbox outboxStore
+	inbox  *inboxstore.Store
+	outbox *outboxstore.Store
 	log    *testlog.Logger
 
 	config     router.Config
@@ -66,7 +47,9 @@ type service struct {
 	hookRuns   atomic.Int32
 }
 
-func newService(t *testing.T, work *uow.UnitOfWork, in inboxStore, out outboxStore) *service {
+func newService(t *testing.T, work *uow.UnitOfWork) *service {
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	s := &service{t: t, work: work, inbox: in, outbox: out, log: testlog.New(), deliveries: make(fake.Subscriber)}
 	s.config = router.Config{
 		Inbox:     in,

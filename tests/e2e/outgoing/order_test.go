@@ -242,7 +242,7 @@ func TestC7_PostponedOutputBlocksNoLaterOutput(t *testing.T) {
 				return nil, err
 			}
 
-			_, err := s.outbox.(*outboxstore.Store).Reschedule(ctx, "billed", "reminder", time.Now().Add(time.Hour))
+			_, err := s.outbox.Reschedule(ctx, "billed", "reminder", time.Now().Add(time.Hour))
 			return message.Messages{message.NewMessage("receipt", nil)}, err
 		})
 

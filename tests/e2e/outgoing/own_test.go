@@ -74,7 +74,7 @@ func TestA10_HandlerCannotSendItsOwnIDToItself(t *testing.T) {
 	for name, start := range modes {
 		for way, send := range ways {
 			t.Run(name+"/"+way, func(t *testing.T) {
-				suite.OnAllStores(t, func(t *testing.T, s *service) {
+				suite.OnSQL(t, func(t *testing.T, s *service) {
 					start(s, "orders", s.resending(send))
 
 					s.deliver("16", "17")
@@ -90,7 +90,7 @@ func TestA10_HandlerCannotSendItsOwnIDToItself(t *testing.T) {
 func TestA10_RetryCannotSendItsOwnIDToItself(t *testing.T) {
 	for way, send := range ways {
 		t.Run(way, func(t *testing.T) {
-			suite.InMemory(t, func(t *testing.T, s *service) {
+			suite.OnFakeClock(t, func(t *testing.T, s *service) {
 				s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}, Aside: router.On}
 				var hasFailed atomic.Bool
 				transactional(s, "orders", func(msg *message.Message) ([]*message.Message, error) {
@@ -110,7 +110,7 @@ func TestA10_RetryCannotSendItsOwnIDToItself(t *testing.T) {
 }
 
 func TestA10_HandlerWithoutAnOutboxCannotReturnItsOwnID(t *testing.T) {
-	suite.InMemory(t, func(t *testing.T, s *service) {
+	suite.OnFakeClock(t, func(t *testing.T, s *service) {
 		s.config.Outbox = nil
 		s.config.Publisher = nil
 		s.config.AcceptOutputLoss = true
@@ -127,7 +127,7 @@ func TestA10_HandlerWithoutAnOutboxCannotReturnItsOwnID(t *testing.T) {
 func TestA10_ChainRejectsAnOwnID(t *testing.T) {
 	for way, send := range ways {
 		t.Run(way, func(t *testing.T) {
-			suite.InMemory(t, func(t *testing.T, s *service) {
+			suite.OnFakeClock(t, func(t *testing.T, s *service) {
 				chain, err := middleware.Chain(middleware.ChainConfig{
 					InboxConfig: middleware.InboxConfig{Logger: s.log},
 					Inbox:       s.inbox,
@@ -153,7 +153,7 @@ func TestA10_ChainRejectsAnOwnID(t *testing.T) {
 func TestA10_HandlerCannotSendItsOwnKeyToItself(t *testing.T) {
 	for way, send := range ways {
 		t.Run(way, func(t *testing.T) {
-			suite.InMemory(t, func(t *testing.T, s *service) {
+			suite.OnFakeClock(t, func(t *testing.T, s *service) {
 				s.settings.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "", string(msg.Payload) }
 				transactional(s, "orders", func(msg *message.Message) ([]*message.Message, error) {
 					again := copyOf(msg)
@@ -174,7 +174,7 @@ func TestA10_MessageIDDecidesWhatTheOwnIDIs(t *testing.T) {
 	byRound := func(msg *message.Message) string { return "17" + msg.Metadata.Get("round") }
 
 	t.Run("a new UUID with the same ID is rejected", func(t *testing.T) {
-		suite.InMemory(t, func(t *testing.T, s *service) {
+		suite.OnFakeClock(t, func(t *testing.T, s *service) {
 			s.settings.MessageID = byRound
 			transactional(s, "orders", func(*message.Message) ([]*message.Message, error) {
 				return message.Messages{message.NewMessage("18", nil)}, nil
@@ -187,7 +187,7 @@ func TestA10_MessageIDDecidesWhatTheOwnIDIs(t *testing.T) {
 	})
 
 	t.Run("the same UUID with a new ID is sent", func(t *testing.T) {
-		suite.InMemory(t, func(t *testing.T, s *service) {
+		suite.OnFakeClock(t, func(t *testing.T, s *service) {
 			s.settings.MessageID = byRound
 			transactional(s, "orders", func(msg *message.Message) ([]*message.Message, error) {
 				again := msg.Copy()
@@ -205,7 +205,7 @@ func TestA10_MessageIDDecidesWhatTheOwnIDIs(t *testing.T) {
 func TestA10_BridgeSendsItsOwnID(t *testing.T) {
 	for _, way := range []string{"returned", "Publish", "Stage", "Append"} {
 		t.Run(way, func(t *testing.T) {
-			suite.InMemory(t, func(t *testing.T, s *service) {
+			suite.OnFakeClock(t, func(t *testing.T, s *service) {
 				s.settings.AcceptWarnings = []string{republished}
 				transactional(s, "orders", s.resending(ways[way]))
 
@@ -218,7 +218,7 @@ func TestA10_BridgeSendsItsOwnID(t *testing.T) {
 }
 
 func TestA10_HandlerSendsItsOwnIDElsewhere(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		transactional(s, "billed", func(msg *message.Message) ([]*message.Message, error) {
 			_, err := s.inbox.Accept(msg.Context(), forConsumer("shipping", msg.Copy()))
 			return message.Messages{msg.Copy()}, err
@@ -233,7 +233,7 @@ func TestA10_HandlerSendsItsOwnIDElsewhere(t *testing.T) {
 
 // A failed message has no inbox row, so its copy runs.
 func TestA10_MiddlewareRequeuesAFailedMessage(t *testing.T) {
-	suite.InMemory(t, func(t *testing.T, s *service) {
+	suite.OnFakeClock(t, func(t *testing.T, s *service) {
 		requeue := func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				again := copyOf(msg)
@@ -270,7 +270,7 @@ func TestA10_HandlerOfTheDurableInboxPublishesItsOwnID(t *testing.T) {
 	}
 
 	t.Run("to a broker", func(t *testing.T) {
-		suite.InMemory(t, func(t *testing.T, s *service) {
+		suite.OnFakeClock(t, func(t *testing.T, s *service) {
 			relay(s)
 
 			require.Equal(t, []string{"17"}, s.outboxIDs())
@@ -278,7 +278,7 @@ func TestA10_HandlerOfTheDurableInboxPublishesItsOwnID(t *testing.T) {
 	})
 
 	t.Run("not to the inbox's publisher", func(t *testing.T) {
-		suite.InMemory(t, func(t *testing.T, s *service) {
+		suite.OnFakeClock(t, func(t *testing.T, s *service) {
 			s.config.Publisher = s.inboxPublisher(inboxstore.PublisherConfig{Own: true, Consumers: map[string][]string{"orders": {"billing"}}})
 			relay(s)
 

@@ -59,7 +59,7 @@ var (
 )
 
 func TestC1_RepeatWithOtherDetailsConflicts(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		for way, publish := range s.publishFuncs() {
 			for detail, set := range details {
 				variant := func(ctx context.Context, id string, n int) *message.Message {
@@ -89,7 +89,7 @@ func TestC1_RepeatWithOtherDetailsConflicts(t *testing.T) {
 }
 
 func TestC1_RepeatWithTheSameKeyIsADuplicate(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		for way, publish := range s.publishFuncs() {
 			s.do(func(ctx context.Context) {
 				for _, recipient := range recipients {
@@ -103,7 +103,7 @@ func TestC1_RepeatWithTheSameKeyIsADuplicate(t *testing.T) {
 }
 
 func TestC1_RolledBackMessageIsNotRepeated(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		errUndo := errors.New("undo")
 
 		for way, publish := range s.publishFuncs() {
@@ -122,7 +122,7 @@ func TestC1_RolledBackMessageIsNotRepeated(t *testing.T) {
 }
 
 func TestC1_PublisherCommitsTheOtherMessagesOfAConflict(t *testing.T) {
-	suite.OnAllStores(t, func(t *testing.T, s *service) {
+	suite.OnSQL(t, func(t *testing.T, s *service) {
 		ctx := t.Context()
 		messages := message.Messages{event(ctx, "1", "crm"), event(ctx, "1", "erp"), message.NewMessage("1", nil), event(ctx, "2", "crm")}
 
@@ -142,7 +142,7 @@ func TestA10_CopiesForSeveralRecipientsFailTheHandler(t *testing.T) {
 	for name, start := range modes {
 		for way, published := range map[string]int{"returned": 0, "published and returned": 1, "published": 2} {
 			t.Run(name+"/"+way, func(t *testing.T) {
-				suite.OnAllStores(t, func(t *testing.T, s *service) {
+				suite.OnSQL(t, func(t *testing.T, s *service) {
 					start(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 						if msg.UUID != "17" {
 							return message.Messages{event(msg.Context(), "single", "crm")}, nil
@@ -165,7 +165,7 @@ func TestA10_CopiesForSeveralRecipientsFailTheHandler(t *testing.T) {
 func TestA10_RunsOfOtherMessagesMayRepeatAnID(t *testing.T) {
 	for name, start := range modes {
 		t.Run(name, func(t *testing.T) {
-			suite.OnAllStores(t, func(t *testing.T, s *service) {
+			suite.OnSQL(t, func(t *testing.T, s *service) {
 				start(s, "events", func(msg *message.Message) ([]*message.Message, error) {
 					err := s.outbox.Publisher().Publish("events", event(msg.Context(), "published", msg.UUID))
 
@@ -187,7 +187,7 @@ func TestA10_RunsOfOtherMessagesMayRepeatAnID(t *testing.T) {
 
 // A leased handler's separate transactions belong to one run, but outlast its failure.
 func TestA10_RetryOfARunMayRepeatAnID(t *testing.T) {
-	suite.InMemory(t, func(t *testing.T, s *service) {
+	suite.OnFakeClock(t, func(t *testing.T, s *service) {
 		s.config.Retry = router.Retry{Tries: 2, MaxAttempts: 1}
 		publisher := s.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 
