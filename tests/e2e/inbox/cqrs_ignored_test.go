@@ -39,7 +39,7 @@ type chargeCommand struct{ id string }
 type commandService struct {
 	cqrs.JSONMarshaler
 	t     *testing.T
-	inbox commandInbox
+	inbox *inboxstore.Store
 	queue *fake.Queue
 	sent  int
 
@@ -51,13 +51,7 @@ type commandService struct {
 	runs []string
 }
 
-type commandInbox interface {
-	router.Inbox
-	AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error)
-	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
-}
-
-func newCommandService(t *testing.T, store commandInbox) *commandService {
+func newCommandService(t *testing.T, store *inboxstore.Store) *commandService {
 	const inFlight, capacity = 200, 2000
 	return &commandService{t: t, inbox: store, queue: fake.NewQueue(inFlight, capacity)}
 }
@@ -175,16 +169,9 @@ func keyInID(msg *message.Message) (tenant, key string) {
 	return "", key
 }
 
-// inEveryMode runs test with each store and each way to run a handler. The test starts the service.
+// inEveryMode runs test on each database, in each way to run a handler. The test starts the service.
 func inEveryMode(t *testing.T, test func(*testing.T, *commandService, router.SubscriberConfig)) {
 	t.Parallel()
-
-	stores := map[string]func(*testing.T) commandInbox{
-		"memory": func(*testing.T) commandInbox { return inboxstore.NewMemory(uow.NewMemory()) },
-	}
-	for _, d := range fixture.Databases {
-		stores[d.Name] = func(t *testing.T) commandInbox { return inboxstore.New(uow.New(uow.SQLX(d.Open(t)), d.Dialect)) }
-	}
 
 	modes := map[string]router.SubscriberConfig{
 		"separate": {},
@@ -192,11 +179,13 @@ func inEveryMode(t *testing.T, test func(*testing.T, *commandService, router.Sub
 		"leased":   {Mode: router.Leased},
 	}
 
-	for name, open := range stores {
+	for _, d := range fixture.Databases {
 		for mode, settings := range modes {
-			t.Run(name+"/"+mode, func(t *testing.T) {
+			t.Run(d.Name+"/"+mode, func(t *testing.T) {
 				t.Parallel()
-				test(t, newCommandService(t, open(t)), settings)
+
+				store := inboxstore.New(uow.New(uow.SQLX(d.Open(t)), d.Dialect))
+				test(t, newCommandService(t, store), settings)
 			})
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
@@ -190,7 +191,7 @@ func TestA26_StricterNestedLevelFailsOutsideAHandler(t *testing.T) {
 func TestA26_InvalidIsolationLevel(t *testing.T) {
 	t.Parallel()
 
-	store := inboxstore.NewMemory(uow.NewMemory())
+	store := inboxstore.New(testdb.New(t).Work)
 	for problem, cfg := range map[string]router.SubscriberConfig{
 		"Isolation must be sql.LevelReadCommitted": {Isolation: sql.LevelLinearizable},
 		"Isolation cannot be used in leased mode":  {Isolation: sql.LevelSerializable, Mode: router.Leased, EnableInbox: router.On},

@@ -217,6 +217,7 @@ import (
 	"testing"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -229,9 +230,10 @@ func Example() {
 
 func TestInbox(t *testing.T) {
 	storetest.Inbox(t, storetest.InboxHarness{
+		Features: storetest.Features{SingleWriter: true},
 		New: func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
-			work := uow.NewMemory()
-			return work, inboxstore.NewMemory(work)
+			work := testdb.New(t).Work
+			return work, inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))
 		},
 	})
 }

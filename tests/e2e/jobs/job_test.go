@@ -24,6 +24,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/jobs"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -327,9 +328,9 @@ func TestA17_JobsWorkOnAWrappedStore(t *testing.T) {
 	})
 }
 
-func TestA17_JobsWorkInMemory(t *testing.T) {
-	work := uow.NewMemory()
-	s := &service{t: t, work: work, config: router.Config{Inbox: inboxstore.NewMemory(work)}}
+func TestA17_JobsWorkOnATestDatabase(t *testing.T) {
+	work := testdb.New(t).Work
+	s := &service{t: t, work: work, config: router.Config{Inbox: inboxstore.New(work)}}
 	s.log = testlog.New()
 
 	requireChainAndCancel(t, s)

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // A cqrs service often sends commands to queues and events to exchanges, which needs two publishers.
@@ -38,7 +38,7 @@ func TestA27_PublisherWithAnotherTopologyFailsStartup(t *testing.T) {
 	start := func(cfg router.Config) error {
 		cfg.Strict = true
 		cfg.EnableInbox = router.Off
-		cfg.Outbox = outboxstore.NewMemory(uow.NewMemory())
+		cfg.Outbox = outboxstore.New(testdb.New(t).Work)
 		r, err := router.New(cfg, watermill.NopLogger{})
 		require.NoError(t, err)
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -115,7 +116,7 @@ func acceptWithoutContext(c *call) error {
 }
 
 func useAnotherDatabaseAndDecline(c *call) error {
-	if err := uow.NewMemory().Do(context.Background(), func(context.Context) error { return nil }); err != nil {
+	if err := testdb.New(c.t).Work.Do(context.Background(), func(context.Context) error { return nil }); err != nil {
 		return err
 	}
 	return decline(c)

@@ -10,13 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestB18_InvalidConfigIsRefused(t *testing.T) {
@@ -38,9 +36,6 @@ func TestB18_InvalidConfigIsRefused(t *testing.T) {
 
 	_, err := throttle.NewSubscriber(nil, throttle.Config{Consumer: consumer})
 	require.ErrorContains(t, err, "store is nil")
-
-	_, err = throttle.NewSubscriber(inboxstore.NewMemory(uow.NewMemory()), throttle.Config{Consumer: consumer})
-	require.ErrorContains(t, err, "memory store")
 
 	_, err = s.subscriber(s.inbox, oneAtATime).Subscribe(t.Context(), consumer)
 	require.ErrorContains(t, err, "router.New")
