@@ -28,7 +28,10 @@ type Engine struct {
 	addedWorkers, quickSuccesses int
 	sawFailedOrSlowCall          bool
 
-	writeMu       sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
+	// writeTurn is full during a renewal or a write of outcomes, which lock rows in different orders. It is not a
+	// mutex, because waiting for one stops the clock of a test's synctest bubble.
+	writeTurn chan struct{}
+
 	outcomesAdded wakeSignal // wakes the goroutine that writes the buffered outcomes
 	roomFreed     wakeSignal // signaled when outcomes were written, so fewer rows are leased
 	claimNow      wakeSignal // signaled to claim early, such as after a notification
@@ -45,6 +48,7 @@ func New(cfg Config) *Engine {
 		cfg:           cfg,
 		leased:        map[int64]*Row{},
 		heldSince:     map[*Row]time.Time{},
+		writeTurn:     make(chan struct{}, 1),
 		outcomesAdded: newWakeSignal(),
 		roomFreed:     newWakeSignal(),
 		claimNow:      newWakeSignal(),

@@ -51,8 +51,8 @@ func (e *Engine) renew(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, e.cfg.Lease) // a full connection pool must not let the leases expire
 
 	// A renewal and a write of results lock the same rows in different orders, and could deadlock if they overlapped.
-	e.writeMu.Lock()
-	defer e.writeMu.Unlock()
+	e.writeTurn <- struct{}{}
+	defer func() { <-e.writeTurn }()
 
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// new expiry is never late.

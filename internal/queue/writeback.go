@@ -119,12 +119,12 @@ func (o *outcomeBuffer) count() int {
 // The kinds are written separately. This cannot reorder the messages of an ordering key,
 // because a row that is still leased blocks the later rows of its key.
 func (e *Engine) flush(ctx context.Context) error {
-	// A lease renewal also needs writeMu. If these writes held that lock while they waited for a full connection pool,
+	// A lease renewal also needs writeTurn. If these writes held it while they waited for a full connection pool,
 	// the leases could expire. ForLease limits the wait, after which a write uses a connection outside the pool.
 	ctx = connpool.ForLease(ctx, e.cfg.Lease)
 
-	e.writeMu.Lock()
-	defer e.writeMu.Unlock()
+	e.writeTurn <- struct{}{}
+	defer func() { <-e.writeTurn }()
 
 	e.mu.Lock()
 	outcomes := e.unwritten

@@ -3,7 +3,6 @@ package purge
 import (
 	"context"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -111,19 +110,22 @@ func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error 
 // A Pacer leaves half of the time to other writers on a database that may have a single writer, as SQLite has. On
 // PostgreSQL and MySQL, a purge locks only the rows that it deletes, and its chunks run without a delay.
 type Pacer struct {
-	unlimited bool       // chunks run without a delay
-	chunkMu   sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
+	unlimited bool // chunks run without a delay
+
+	// turn is full during a chunk and its delay, so that no other chunk fills that delay. It is not a mutex, because
+	// waiting for one stops the clock of a test's synctest bubble.
+	turn chan struct{}
 }
 
 // NewPacer returns the Pacer for the database of work. It delays chunks unless the dialect is known to allow concurrent
 // writers, so it also delays them for a custom dialect and for an invalid unit of work.
 func NewPacer(work *uow.UnitOfWork) *Pacer {
-	if work.Validate() != nil {
-		return &Pacer{}
+	p := &Pacer{turn: make(chan struct{}, 1)}
+	if work.Validate() == nil {
+		name := work.Dialect().Name
+		p.unlimited = name == dialect.Postgres.Name || name == dialect.MySQL.Name
 	}
-
-	name := work.Dialect().Name
-	return &Pacer{unlimited: name == dialect.Postgres.Name || name == dialect.MySQL.Name}
+	return p
 }
 
 // Do calls chunk and returns its result, which reports whether another chunk follows.
@@ -134,8 +136,8 @@ func (p *Pacer) Do(ctx context.Context, chunk func() (more bool)) bool {
 		return chunk()
 	}
 
-	p.chunkMu.Lock()
-	defer p.chunkMu.Unlock()
+	p.turn <- struct{}{}
+	defer func() { <-p.turn }()
 
 	began := time.Now()
 	more := chunk()

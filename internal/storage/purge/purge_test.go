@@ -81,7 +81,7 @@ func TestA18_FailedChunkDoesNotMoveTheCursor(t *testing.T) {
 
 func TestA18_OnlyASingleWriterDatabaseIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for pace, want := range map[*Pacer]time.Duration{{unlimited: true}: time.Second, {}: 2 * time.Second} {
+		for pace, want := range map[*Pacer]time.Duration{{unlimited: true}: time.Second, NewPacer(nil): 2 * time.Second} {
 			began := time.Now()
 			pace.Do(t.Context(), func() bool { time.Sleep(time.Second); return true })
 			require.Equal(t, want, time.Since(began))
