@@ -17,7 +17,7 @@ import (
 
 // countingInbox returns the row counts in found from successive purges, and sends each count to purged.
 type countingInbox struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	found  []int64
 	purged chan int64
 }
@@ -43,7 +43,7 @@ func purgeRunsInChunks(t *testing.T) {
 	var inbox *countingInbox
 	b := newBench(t, func(c *router.Config) {
 		inbox = &countingInbox{
-			Memory: c.Inbox.(*inboxstore.Memory),
+			Store:  c.Inbox.(*inboxstore.Store),
 			found:  []int64{10, 10, 3},
 			purged: make(chan int64),
 		}
@@ -75,13 +75,13 @@ func purgeRunsInChunks(t *testing.T) {
 
 func purgeDoesNotRun(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
-		c.Inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory)} // a purge would block indefinitely
+		c.Inbox = &countingInbox{Store: c.Inbox.(*inboxstore.Store)} // a purge would block indefinitely
 		c.EnableInbox = router.Off
-		c.Retention = router.Retention{Every: time.Millisecond}
+		c.Retention = router.Retention{Every: time.Minute}
 	})
 
 	testutil.Run(t, b)
-	time.Sleep(time.Second)
+	time.Sleep(10 * time.Minute)
 }
 
 // C10: a panic in the publisher stops the router and propagates to the caller of Run.

@@ -226,7 +226,7 @@ func TestA20_SubscriberThatDoesNotEnd(t *testing.T) {
 // C1: a reply does not inherit the keys or due time of its request, even if an in-process broker preserves the
 // context. That context stays usable after forwarding.
 func TestC1_AnswerInheritsNothing(t *testing.T) {
-	b := prepareBench()
+	b := prepareBench(t)
 	b.broker = gochannel.NewGoChannel(gochannel.Config{PreserveContext: true}, nil)
 	b.cfg.Publisher = b.broker
 	r, err := router.New(b.cfg, b.log)

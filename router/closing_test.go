@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // handled reports whether the consumer has processed the message.
@@ -74,8 +74,9 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 // A20: a graceful shutdown logs no error, whether this router or the embedded router first notices that the
 // handlers have stopped.
 func TestA20_CloseLogsNoError(t *testing.T) {
+	work := testdb.New(t).Work
 	for range 100 {
-		b := newBench(t)
+		b := newBenchOn(t, work)
 		b.AddConsumerHandler("first", "in", b.subscriber(), doNothing)
 		b.AddConsumerHandler("second", "in", b.subscriber(), doNothing)
 
@@ -138,8 +139,8 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 			return msg.Context().Err()
 		}
 
-		b.AddConsumerHandler("many", "in", fake.Subscriber(in), stuck)
-		b.AddConsumerHandler("one", "one", b.subscriber(), stuck)
+		b.AddConsumerHandler("many", "in", inLeasedMode(fake.Subscriber(in)), stuck)
+		b.AddConsumerHandler("one", "one", inLeasedMode(b.subscriber()), stuck)
 
 		stop := testutil.Run(t, b)
 		b.publish(t, "one", "single")
@@ -310,8 +311,8 @@ func (p *unsynchronizedSubscriber) Close() error {
 
 // D5: a subscriber that several handlers share is never closed concurrently. This test relies on the race detector.
 func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
-	work := uow.NewMemory()
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work)}, nil)
+	work := testdb.New(t).Work
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 	require.NoError(t, err)
 
 	shared := &unsynchronizedSubscriber{closing: make(chan struct{})}

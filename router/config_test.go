@@ -15,14 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // D4: New reports all validation errors together, each with the field and the fix.
 func TestD4_EveryFaultAtOnce(t *testing.T) {
-	other := uow.NewMemory()
-	b := prepareBench(func(c *router.Config) {
-		c.Inbox = inboxstore.NewMemory(other)
+	other := testdb.New(t).Work
+	b := prepareBench(t, func(c *router.Config) {
+		c.Inbox = inboxstore.New(other)
 		c.Outbox = nil
 		c.EnableInbox = router.Switch(7)
 		c.EnableOutbox = router.On
@@ -61,7 +62,7 @@ func TestD4_NilDatabaseAndUnknownDialect(t *testing.T) {
 
 	t.Run("nil stores", func(t *testing.T) {
 		cfg := router.Config{
-			UnitOfWork: uow.NewMemory(),
+			UnitOfWork: testdb.New(t).Work,
 			Inbox:      (*inboxstore.Store)(nil),
 			Outbox:     (*outboxstore.Store)(nil),
 		}
@@ -82,18 +83,18 @@ func TestD4_NilDatabaseAndUnknownDialect(t *testing.T) {
 
 // D4: UnitOfWork defaults to the unit of work of the stores. A missing or conflicting unit of work is an error.
 func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
-	work := uow.NewMemory()
-	other := uow.NewMemory()
+	work := testdb.New(t).Work
+	other := testdb.New(t).Work
 	for name, c := range map[string]struct {
 		cfg  router.Config
 		want string // the error, or "" if the configuration is valid
 	}{
-		"of the inbox":  {cfg: router.Config{Inbox: inboxstore.NewMemory(work)}},
-		"of the outbox": {cfg: router.Config{Outbox: outboxstore.NewMemory(work)}},
-		"of both":       {cfg: router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(work)}},
+		"of the inbox":  {cfg: router.Config{Inbox: inboxstore.New(work)}},
+		"of the outbox": {cfg: router.Config{Outbox: outboxstore.New(work)}},
+		"of both":       {cfg: router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)}},
 		"by itself":     {cfg: router.Config{UnitOfWork: work}},
 		"of a nil inbox": {
-			cfg:  router.Config{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.NewMemory(work)},
+			cfg:  router.Config{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.New(work)},
 			want: "inboxstore: the store is nil; pass inboxstore.New(work)",
 		},
 		"of a nil outbox": {
@@ -105,11 +106,11 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 			want: "uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx",
 		},
 		"two": {
-			cfg:  router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(other)},
+			cfg:  router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(other)},
 			want: "router: Outbox and Inbox use different units of work; use the same unit of work for both",
 		},
 		"a third one": {
-			cfg:  router.Config{UnitOfWork: other, Outbox: outboxstore.NewMemory(work)},
+			cfg:  router.Config{UnitOfWork: other, Outbox: outboxstore.New(work)},
 			want: "router: Outbox and UnitOfWork use different units of work; use the same unit of work for both",
 		},
 	} {

@@ -11,17 +11,15 @@ import (
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
 	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
-	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 type refund struct{}
@@ -30,8 +28,7 @@ type refund struct{}
 type refunds struct {
 	*bench
 	t        *testing.T
-	db       *sqlx.DB
-	inbox    *inboxstore.Store // replaces the bench's in-memory inbox, which lacks RetryNow
+	db       *testdb.DB
 	settings router.SubscriberConfig
 
 	renamed      atomic.Bool // the handler expects another name than "Refund"
@@ -41,14 +38,10 @@ type refunds struct {
 }
 
 func newRefunds(t *testing.T, change ...func(*router.Config)) *refunds {
-	s := &refunds{t: t, db: openSQLite(t), settings: router.SubscriberConfig{Ordered: router.Off}}
-	work := uow.New(uow.SQLX(s.db), dialect.SQLite)
-	s.inbox = inboxstore.New(work)
+	s := &refunds{t: t, db: testdb.New(t), settings: router.SubscriberConfig{Ordered: router.Off}}
 
 	defaults := func(cfg *router.Config) {
 		withoutOutbox(cfg)
-		cfg.UnitOfWork = work
-		cfg.Inbox = s.inbox
 		cfg.Retry.Pauses = []time.Duration{time.Hour, time.Hour}
 		cfg.OnDead = func(context.Context, inbox.Dead) error {
 			s.deadHooks.Add(1)
@@ -56,7 +49,7 @@ func newRefunds(t *testing.T, change ...func(*router.Config)) *refunds {
 		}
 	}
 
-	s.bench = newBench(t, append([]func(*router.Config){defaults}, change...)...)
+	s.bench = newBenchOn(t, s.db.Work, append([]func(*router.Config){defaults}, change...)...)
 	return s
 }
 
@@ -371,31 +364,30 @@ func TestB7_CQRSIgnoresTheReplayOfAnExpiredLease(t *testing.T) {
 	require.Contains(t, s.await("a", "dead").LastError, "cqrs ignored")
 }
 
-func TestB7_CQRSIgnoresAReplayInMemory(t *testing.T) {
+func TestB7_CQRSIgnoresAReplay(t *testing.T) {
 	for name, deliver := range map[string]func(*refunds){
 		"from the broker": func(s *refunds) { s.send("a", "Refund") },
 		"accepted": func(s *refunds) {
 			envelope := outboxstore.Envelope{Topic: "in", Message: namedMessage("a", "Refund")}
-			_, err := s.bench.inbox.AcceptOwn(s.t.Context(), inboxstore.Envelope{Consumer: "refunds", Envelope: envelope})
+			_, err := s.inbox.AcceptOwn(s.t.Context(), inboxstore.Envelope{Consumer: "refunds", Envelope: envelope})
 			require.NoError(s.t, err)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t, func(cfg *router.Config) { cfg.Retry.MaxAttempts = 1 })
-			s := &refunds{bench: b, t: t}
+			s := newRefunds(t, func(cfg *router.Config) { cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 1} })
 			s.addEventHandler()
 			testutil.Run(t, s)
 
 			s.providerDown.Store(true)
 			deliver(s)
-			dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
+			dead := s.awaitOneDead(t, inboxstore.DeadFilter{})
 
 			s.renamed.Store(true)
-			_, err := b.inbox.ReplayDead(t.Context(), dead.Seq)
+			_, err := s.inbox.ReplayDead(t.Context(), dead.Seq)
 			require.NoError(t, err)
 
-			b.awaitLog(t, "error", "message_dead_ignored")
-			b.awaitOneDead(t, inboxstore.DeadFilter{})
+			s.awaitLog(t, "error", "message_dead_ignored")
+			s.awaitOneDead(t, inboxstore.DeadFilter{})
 		})
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // The documented defaults must match the code.
@@ -50,8 +50,8 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 
 // triesByDefault returns how often a failing handler runs per delivery by default.
 func triesByDefault(t *testing.T) int {
-	work := uow.NewMemory()
-	inbox := inboxstore.NewMemory(work)
+	work := testdb.New(t).Work
+	inbox := inboxstore.New(work)
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := New(Config{
 		UnitOfWork:  work,

@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/lib/pq"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -54,13 +55,13 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 	}{
 		"MySQL error":       {work: changedMySQL, cause: "field Number"},
 		"pq connection":     {work: changedPQ, cause: "no field c"},
-		"connector renamed": {work: uow.NewMemory(), pool: &struct{}{}, cause: "no field connector"},
+		"connector renamed": {work: testdb.New(t).Work, pool: &struct{}{}, cause: "no field connector"},
 		"connector type": {
-			work:  uow.NewMemory(),
+			work:  testdb.New(t).Work,
 			pool:  &struct{ connector *int }{},
 			cause: "not a driver.Connector",
 		},
-		"slog adapter":            {work: uow.NewMemory(), slog: true, cause: "slog.Logger"},
+		"slog adapter":            {work: testdb.New(t).Work, slog: true, cause: "slog.Logger"},
 		"notifications off":       {work: changedPQ.WithoutNotifications(), cause: "half-open"},
 		"unknown MySQL driver":    {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.MySQL)},
 		"unknown Postgres driver": {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.Postgres)},
@@ -71,7 +72,7 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 				*router.SamplePool = c.pool
 			}
 
-			b := prepareBench()
+			b := prepareBench(t)
 			var logger watermill.LoggerAdapter = b.log
 			if c.slog {
 				logger = &changed.SlogLoggerAdapter{LoggerAdapter: b.log}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -17,9 +18,12 @@ import (
 // so it needs no broker.
 func ExampleRouter_AddBatchHandler() {
 	ctx := context.Background()
-	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 
-	inbox := inboxstore.NewMemory(work)
+	db := openDatabase()
+	defer db.Close()
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+
+	inbox := inboxstore.New(work)
 	for _, id := range []string{"order-1", "order-2", "order-3"} {
 		_, err := inbox.AcceptOwn(ctx, inboxstore.Envelope{
 			Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)},

@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -16,9 +17,12 @@ import (
 // key, so the second message is skipped as a duplicate.
 func ExampleConfigure() {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
-	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 
-	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work)}, nil)
+	db := openDatabase()
+	defer db.Close()
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 	if err != nil {
 		panic(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -20,8 +21,11 @@ import (
 func Example_replay() {
 	ctx := context.Background()
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
-	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
-	inbox := inboxstore.NewMemory(work)
+
+	db := openDatabase()
+	defer db.Close()
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+	inbox := inboxstore.New(work)
 
 	r, err := router.New(router.Config{Inbox: inbox, EnableInbox: router.On}, nil)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -68,11 +69,14 @@ func Example_encryption() {
 
 	ctx := context.Background()
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
-	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
-	outbox := outboxstore.NewMemory(work)
+
+	db := openDatabase()
+	defer db.Close()
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+	outbox := outboxstore.New(work)
 
 	r, err := router.New(router.Config{
-		Inbox: inboxstore.NewMemory(work), EnableInbox: router.On,
+		Inbox: inboxstore.New(work), EnableInbox: router.On,
 		Outbox: outbox, EnableOutbox: router.On, Publisher: broker,
 	}, nil)
 	if err != nil {

@@ -2,6 +2,7 @@ package router_test
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -69,6 +70,16 @@ func Example() {
 	must(db.Get(&charges, `SELECT count(*) FROM charges`))
 	fmt.Println("charges:", charges)
 	// Output: charges: 1
+}
+
+// openDatabase returns a temporary SQLite database with the library's tables.
+func openDatabase() *sql.DB {
+	db, err := sql.Open("sqlite", ":memory:")
+	must(err)
+	db.SetMaxOpenConns(1) // each connection would have a separate database
+
+	must(migrate.Up(context.Background(), db, dialect.SQLite))
+	return db
 }
 
 func must(err error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // requeuingSubscriber is a subscriber that discards nacked messages, but can requeue a message on request.
@@ -112,8 +113,9 @@ func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 // A20: a message that arrives during shutdown is requeued, even if the subscription was busy when shutdown began.
 func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		work := testdb.New(t).Work
 		for range 50 { // repeat, because the race is intermittent
-			b := newBench(t)
+			b := newBenchOn(t, work)
 			in := make(chan *message.Message)
 			back := make(chan string)
 			b.AddConsumerHandler("h", "in", requeuingSubscriber{Subscriber: in, back: back},

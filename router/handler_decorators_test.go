@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // A wrap is a publisher decorator that cannot fail.
@@ -67,6 +68,7 @@ func asFunc(p message.Publisher) message.Publisher {
 func TestA27_BypassedDecoratorIsRejected(t *testing.T) {
 	encrypt := replacingPayload("ciphertext")
 	trace := replacingPayload("traced")
+	work := testdb.New(t).Work
 
 	for name, c := range map[string]struct {
 		decorators  []wrap
@@ -91,7 +93,7 @@ func TestA27_BypassedDecoratorIsRejected(t *testing.T) {
 	} {
 		for _, how := range []string{"nil publisher", "publisher", "embedded", "batch", "late"} {
 			t.Run(name+"/"+how, func(t *testing.T) {
-				b := newBench(t, func(cfg *router.Config) {
+				b := newBenchOn(t, work, func(cfg *router.Config) {
 					if c.forwarder != nil {
 						cfg.Publisher = c.forwarder(cfg.Publisher)
 					}
@@ -154,7 +156,7 @@ func TestA27_BypassedPublisherIsRejected(t *testing.T) {
 		"another transform":                {own: encrypted, forwarder: replacingPayload("traced")(broker)},
 		"wrapper, in another process":      {own: encrypted},
 		"hiding wrapper, in other process": {own: locking(broker)},
-		"wrapper of the outbox":            {own: encrypt(prepareBench().outbox.Publisher())},
+		"wrapper of the outbox":            {own: encrypt(prepareBench(t).outbox.Publisher())},
 
 		"the same instance":  {own: encrypted, forwarder: encrypted, starts: true},
 		"the same transform": {own: encrypted, forwarder: encrypt(broker), starts: true},

@@ -8,13 +8,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // The public API cannot end the subscription to the inbox, so this test builds one.
 func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, err := New(Config{UnitOfWork: uow.NewMemory()}, nil)
+		r, err := New(Config{UnitOfWork: testdb.New(t).Work}, nil)
 		require.NoError(t, err)
 
 		s := (&guard{router: r}).newSubscription(t.Context(), "orders")

@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -24,15 +25,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // longTimeout is the timeout for expected events. It is long because a loaded machine can stall for seconds.
 const longTimeout = time.Minute
 
-// bench is a router with in-memory stores and a GoChannel. The GoChannel is wrapped, so that the router treats it
-// as an external broker.
+// bench is a router with stores on a private database, and a GoChannel. The GoChannel is wrapped, so that the router
+// treats it as an external broker.
 type bench struct {
 	*router.Router
 	cfg    router.Config
 	log    *testlog.Logger
 	broker *gochannel.GoChannel
-	inbox  *inboxstore.Memory
-	outbox *outboxstore.Memory
+	inbox  *inboxstore.Store
+	outbox *outboxstore.Store
 }
 
 // wrapped hides the transport's type.
@@ -40,7 +41,13 @@ type wrapped struct{ message.Subscriber }
 
 // newBench returns a bench whose router has not started. Each function of change modifies its configuration.
 func newBench(t *testing.T, change ...func(*router.Config)) *bench {
-	b := prepareBench(change...)
+	return newBenchOn(t, testdb.New(t).Work, change...)
+}
+
+// newBenchOn is like newBench, for the database of work. Most of a router's cost is in the first use of its database,
+// so a test that starts many routers should share one.
+func newBenchOn(t *testing.T, work *uow.UnitOfWork, change ...func(*router.Config)) *bench {
+	b := prepareBenchOn(work, change...)
 	r, err := router.New(b.cfg, b.log)
 	require.NoError(t, err)
 	b.Router = r
@@ -54,10 +61,13 @@ func newBench(t *testing.T, change ...func(*router.Config)) *bench {
 }
 
 // prepareBench returns a bench without a router, for a test that calls router.New itself.
-func prepareBench(change ...func(*router.Config)) *bench {
-	work := uow.NewMemory()
+func prepareBench(t *testing.T, change ...func(*router.Config)) *bench {
+	return prepareBenchOn(testdb.New(t).Work, change...)
+}
+
+func prepareBenchOn(work *uow.UnitOfWork, change ...func(*router.Config)) *bench {
 	b := &bench{
-		log: testlog.New(), inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work),
+		log: testlog.New(), inbox: inboxstore.New(work), outbox: outboxstore.New(work),
 		broker: gochannel.NewGoChannel(gochannel.Config{}, nil),
 	}
 
@@ -132,6 +142,12 @@ func withSQLInbox(work *uow.UnitOfWork) func(*router.Config) {
 		c.Inbox = inboxstore.New(work)
 		withoutOutbox(c)
 	}
+}
+
+// inLeasedMode makes the subscriber's handler run outside a transaction. SQLite has one writer, so only such a handler
+// lets other messages run while it waits.
+func inLeasedMode(subscriber message.Subscriber) message.Subscriber {
+	return router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
 }
 
 func doNothing(*message.Message) error { return nil }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -24,6 +25,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -110,24 +112,39 @@ func (b *partitionedBroker) deliver(ctx context.Context, ids []string, out chan<
 	}
 }
 
-// application runs one handler on memory stores. Its transactional writes are outbox rows, which no forwarder removes.
+// application runs one handler on a private database. Its transactional writes are outbox rows, which no forwarder removes.
 type application struct {
 	wiring
 	scenario    scenario
 	broker      *partitionedBroker
-	inbox       *inboxstore.Memory
-	outbox      *outboxstore.Memory
+	inbox       *inboxstore.Store
+	outbox      *outboxstore.Store
 	log         *testlog.Logger
 	deadLetters fake.Sink
 	middlewares []message.HandlerMiddleware
 	written     atomic.Int64
 }
 
-func newApplication(w wiring, s scenario) *application {
-	work := uow.NewMemory()
+func newApplication(t *testing.T, w wiring, s scenario) *application {
+	return newApplicationOn(testdb.New(t).Work, w, s)
+}
+
+func newApplicationOn(work *uow.UnitOfWork, w wiring, s scenario) *application {
 	return &application{
 		wiring: w, scenario: s, broker: &partitionedBroker{name: s.transport}, log: testlog.New(),
-		inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work), deadLetters: make(fake.Sink, 10),
+		inbox: inboxstore.New(work), outbox: outboxstore.New(work), deadLetters: make(fake.Sink, 10),
+	}
+}
+
+// deleteRows makes db as empty as a new database.
+func deleteRows(t *testing.T, db *testdb.DB) {
+	const listTables = `SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT IN ('inbox_schema', 'inbox_schema_history')`
+	var tables []string
+	require.NoError(t, sqlx.NewDb(db.DB, "sqlite").Select(&tables, listTables))
+
+	for _, table := range tables {
+		_, err := db.Exec("DELETE FROM " + table)
+		require.NoError(t, err)
 	}
 }
 

@@ -16,6 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // scenario is a run in which the message a1 fails. Its partition also has a2 and a duplicate of a2. A second partition
@@ -93,14 +95,22 @@ var (
 // A22, A4, A5, B6, B7: acks, rows and order do not depend on how a handler is registered, wrapped or run.
 func TestA22_BehaviorMatrix(t *testing.T) {
 	forEachWiring(t, func(t *testing.T, w wiring) {
-		for _, s := range scenarios {
-			t.Run(s.name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { s.run(t, w) }) })
-		}
+		// The scenarios share a database, because preparing its statements costs more than a scenario does. They thus
+		// share a bubble, which cannot have subtests.
+		synctest.Test(t, func(t *testing.T) {
+			db := testdb.New(t)
+			for _, s := range scenarios {
+				s.run(t, db.Work, w)
+				require.False(t, t.Failed(), "scenario %q has failed", s.name)
+
+				deleteRows(t, db)
+			}
+		})
 	})
 }
 
-func (s scenario) run(t *testing.T, w wiring) {
-	app := newApplication(w, s)
+func (s scenario) run(t *testing.T, work *uow.UnitOfWork, w wiring) {
+	app := newApplicationOn(work, w, s)
 	app.broker.partitions = [][]string{{"a1", "a2", "a2"}, {"b1"}}
 
 	began := time.Now() // by the clock of the synctest bubble
@@ -146,7 +156,7 @@ func TestA12_A22_FailedCommandIsRolledBack(t *testing.T) {
 		}
 
 		synctest.Test(t, func(t *testing.T) {
-			app := newApplication(w, scenario{transport: "nats.Subscriber"})
+			app := newApplication(t, w, scenario{transport: "nats.Subscriber"})
 			app.broker.partitions = [][]string{{"command", "command"}}
 			app.broker.metadata = message.Metadata{"_watermill_requestreply_op_id": "1"}
 
@@ -167,7 +177,7 @@ func TestA12_A22_FailedCommandIsRolledBack(t *testing.T) {
 func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 	forEachWiring(t, func(t *testing.T, w wiring) {
 		synctest.Test(t, func(t *testing.T) {
-			app := newApplication(w, scenario{transport: "nats.Subscriber", retry: router.Retry{MaxAttempts: 3, Pauses: []time.Duration{}}})
+			app := newApplication(t, w, scenario{transport: "nats.Subscriber", retry: router.Retry{MaxAttempts: 3, Pauses: []time.Duration{}}})
 			app.broker.partitions = [][]string{{"m"}}
 
 			runs := 0
@@ -191,7 +201,7 @@ func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 	forEachWiring(t, func(t *testing.T, w wiring) {
 		synctest.Test(t, func(t *testing.T) {
-			app := newApplication(w, scenario{transport: "nats.Subscriber"})
+			app := newApplication(t, w, scenario{transport: "nats.Subscriber"})
 			app.broker.partitions = [][]string{{"m"}}
 
 			nacked := make(chan struct{}, 2)
@@ -225,7 +235,7 @@ func TestB6_A22_UnknownOrderingIsWarnedOf(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				app := newApplication(wiring{method: "AddHandler", wrapper: "decorator"}, scenario{transport: "custom"})
+				app := newApplication(t, wiring{method: "AddHandler", wrapper: "decorator"}, scenario{transport: "custom"})
 				app.broker.partitions = c.partitions
 
 				defer app.start(t, func(msg *message.Message) error {

@@ -174,7 +174,7 @@ func TestInvalidNameIsRejected(t *testing.T) {
 		"too long":      {name: strings.Repeat("n", 128), want: "Name has 128 bytes, at most 127"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := prepareBench(func(cfg *router.Config) { cfg.Name = c.name })
+			b := prepareBench(t, func(cfg *router.Config) { cfg.Name = c.name })
 			_, err := router.New(b.cfg, nil)
 			require.ErrorContains(t, err, c.want)
 		})

@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // This test replaces the default logger, so it cannot run in parallel.
@@ -27,7 +27,7 @@ func TestE12_RouterWithoutLoggerLogsDeadMessagesToSlog(t *testing.T) {
 	var out bytes.Buffer
 	slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
 
-	store := inboxstore.NewMemory(uow.NewMemory())
+	store := inboxstore.New(testdb.New(t).Work)
 	r, err := router.New(router.Config{Inbox: store, Name: "shop"}, nil)
 	require.NoError(t, err)
 	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Consumer: "billing"})

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // This test replaces the default logger, so it cannot run in parallel.
@@ -21,7 +21,7 @@ func TestNilLoggerReportsOnlyRisks(t *testing.T) {
 	logged := func(logger watermill.LoggerAdapter) string {
 		var out bytes.Buffer
 		slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
-		r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), Name: "shop"}, logger)
+		r, err := router.New(router.Config{Inbox: inboxstore.New(testdb.New(t).Work), Name: "shop"}, logger)
 		require.NoError(t, err)
 
 		r.AddConsumerHandler("billing", "orders", router.Configure(newBench(t).subscriber(), withoutInbox), doNothing)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -18,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // ofTenant returns a message whose metadata names a tenant.
@@ -338,7 +340,12 @@ func TestF5_MessageThatAHandlerAcceptsInheritsTheTenant(t *testing.T) {
 				return err
 			}
 
-			_, replayErr := b.inbox.ReplayDead(msg.Context(), dead[0].Seq)
+			// A replay has a separate transaction, which on SQLite cannot begin inside the handler's.
+			replayErr := uow.AfterCommit(msg.Context(), func() {
+				_, err := b.inbox.ReplayDead(msg.Context(), dead[0].Seq)
+				assert.NoError(t, err)
+			})
+
 			keyed := acceptedBy("other", message.NewMessage("keyed", nil))
 			keyed.IdempotencyKey = "key"
 			_, err = b.inbox.Accept(msg.Context(), acceptedBy("other", message.NewMessage("job", nil)), keyed)

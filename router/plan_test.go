@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -31,9 +32,9 @@ type setup struct {
 // resolve returns the handler's plan, which must be valid, and the warnings that startup would log.
 func (s setup) resolve(t *testing.T) (plan, []string) {
 	cfg := s.router
-	cfg.UnitOfWork = uow.NewMemory()
+	cfg.UnitOfWork = testdb.New(t).Work
 	if !s.noInbox {
-		cfg.Inbox = inboxstore.NewMemory(cfg.UnitOfWork)
+		cfg.Inbox = inboxstore.New(cfg.UnitOfWork)
 	}
 
 	cfg.setDefaults(watermill.NopLogger{})
@@ -488,7 +489,7 @@ func TestB6_ResolveHoldLimit(t *testing.T) {
 func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 	type stageCounts struct{ outer, inner int }
 	count := func(s setup) stageCounts {
-		h := &handler{router: &Router{cfg: Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}}}
+		h := &handler{router: &Router{cfg: Config{Inbox: inboxstore.New(testdb.New(t).Work)}}}
 		h.plan, _ = s.resolve(t)
 		stages, err := h.buildStages()
 		require.NoError(t, err)

@@ -12,35 +12,24 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	wmmiddleware "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
-	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// newPooledBench returns a router on a real pool of the given size, with a memory inbox. One counted failure makes a
-// message dead.
-func newPooledBench(t *testing.T, connections int) *bench {
-	return newBench(t, onPool(openPool(t, connections)))
-}
-
-// onPool replaces a configuration with that of newPooledBench, which has a separate unit of work on db.
-func onPool(db *sql.DB) func(*router.Config) {
-	return func(cfg *router.Config) {
-		store := inboxstore.NewMemory(uow.New(uow.SQL(db), dialect.SQLite))
-		*cfg = router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
-	}
-}
-
-func openPool(t *testing.T, connections int) *sql.DB {
-	db, err := sql.Open("sqlite", ":memory:")
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
+// newPooledBench returns a router on a pool of the given size. One counted failure makes a message dead.
+func newPooledBench(t *testing.T, connections int, change ...func(*router.Config)) *bench {
+	db := testdb.New(t)
 	db.SetMaxOpenConns(connections)
-	return db
+
+	deadAfterOneFailure := func(cfg *router.Config) {
+		*cfg = router.Config{Inbox: cfg.Inbox, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
+	}
+	return newBenchOn(t, db.Work, append([]func(*router.Config){deadAfterOneFailure}, change...)...)
 }
 
 func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
@@ -52,11 +41,20 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint("SpareConnections ", c.spare), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				db := openPool(t, 10)
+				// Without stores, the transactions write nothing, so SQLite lets them overlap.
+				db, err := sql.Open("sqlite", ":memory:")
+				require.NoError(t, err)
+				t.Cleanup(func() { require.NoError(t, db.Close()) })
+				db.SetMaxOpenConns(10)
+
+				onPool := func(cfg *router.Config) {
+					work := uow.New(uow.SQL(db), dialect.SQLite)
+					*cfg = router.Config{UnitOfWork: work, EnableInbox: router.Off, SpareConnections: c.spare}
+				}
+
 				finish := make(chan struct{})
 				var ran atomic.Int64
-				spare := func(cfg *router.Config) { cfg.SpareConnections = c.spare }
-				benches := []*bench{newBench(t, onPool(db), spare), newBench(t, onPool(db), spare)}
+				benches := []*bench{newBench(t, onPool), newBench(t, onPool)}
 				for _, b := range benches {
 					b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error {
 						ran.Add(1)
@@ -127,7 +125,7 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 		testutil.Receive(t, "the handler's start", started),
 	})
 
-	failing, err := b.cfg.Inbox.(*inboxstore.Memory).Failing(t.Context(), inboxstore.DeadFilter{})
+	failing, err := b.inbox.Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, failing)
 	require.False(t, b.log.Has("error", "event="), b.log)
@@ -153,14 +151,14 @@ type timedHandler struct {
 }
 
 // startTimed starts a router with the handler and a Timeout middleware of 10 s. done counts the commits.
-func startTimed(t *testing.T, h timedHandler) (b *bench, store *inboxstore.Memory, done *atomic.Int64) {
+func startTimed(t *testing.T, h timedHandler) (b *bench, done *atomic.Int64) {
 	b = newPooledBench(t, h.connections)
 	done = &atomic.Int64{}
 	b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 	b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), h.cfg), takingTime(h.takes, done))
 
 	testutil.Run(t, b)
-	return b, b.cfg.Inbox.(*inboxstore.Memory), done
+	return b, done
 }
 
 func TestA24_WaitThatUsesUpATimeoutSpendsNoAttempt(t *testing.T) {
@@ -171,12 +169,12 @@ func TestA24_WaitThatUsesUpATimeoutSpendsNoAttempt(t *testing.T) {
 	}{
 		"backlog exceeds the timeout": {takes: time.Second, timeouts: true},
 		"shared transactions":         {takes: time.Second, batch: 5, timeouts: true},
-		"backlog fits in the timeout": {takes: 350 * time.Millisecond},
+		"backlog fits in the timeout": {takes: 117 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg := router.SubscriberConfig{Batch: c.batch}
-				b, _, done := startTimed(t, timedHandler{connections: 4, takes: c.takes, cfg: cfg})
+				b, done := startTimed(t, timedHandler{connections: 2, takes: c.takes, cfg: cfg})
 
 				for i := range 100 {
 					b.publish(t, "orders", fmt.Sprint("m", i))
@@ -194,16 +192,14 @@ func TestA24_WaitThatUsesUpATimeoutSpendsNoAttempt(t *testing.T) {
 func TestA24_HandlersThatAlwaysTimeOutBecomeDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := router.SubscriberConfig{Retry: router.Retry{Tries: 3}}
-		b, store, _ := startTimed(t, timedHandler{connections: 1, takes: time.Hour, cfg: cfg})
+		b, _ := startTimed(t, timedHandler{connections: 1, takes: time.Hour, cfg: cfg})
 
 		for i := range 3 {
 			b.publish(t, "orders", fmt.Sprint("m", i))
 		}
 		time.Sleep(10 * time.Minute)
 
-		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Len(t, dead, 3)
+		require.Len(t, b.listDead(t), 3)
 	})
 }
 
@@ -222,13 +218,7 @@ func TestA24_WaitThatUsesUpHandleTimeoutSpendsNoAttempt(t *testing.T) {
 
 func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMiddleware) {
 	synctest.Test(t, func(t *testing.T) {
-		store := inboxstore.NewMemory(uow.New(uow.SQL(openPool(t, 2)), dialect.SQLite))
-		b := newBench(t, func(cfg *router.Config) {
-			*cfg = router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
-			cfg.Accepted.HandleTimeout = 10 * time.Second
-		})
-
-		b.inbox = store
+		b := newPooledBench(t, 2, func(cfg *router.Config) { cfg.Accepted.HandleTimeout = 10 * time.Second })
 		b.AddMiddleware(middlewares...)
 		var done atomic.Int64
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), takingTime(3*time.Second, &done))
@@ -240,9 +230,7 @@ func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMid
 		testutil.Run(t, b)
 		time.Sleep(20 * time.Minute)
 
-		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Empty(t, dead)
+		require.Empty(t, b.listDead(t))
 		require.EqualValues(t, 30, done.Load())
 	})
 }

@@ -17,7 +17,7 @@ import (
 
 // purgedInbox counts its purges.
 type purgedInbox struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	purges atomic.Int64
 }
 
@@ -28,7 +28,7 @@ func (p *purgedInbox) Purge(context.Context, inboxstore.Retention, int) (int64, 
 
 // purgedOutbox counts its purges.
 type purgedOutbox struct {
-	*outboxstore.Memory
+	*outboxstore.Store
 	purges atomic.Int64
 }
 
@@ -53,8 +53,8 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 			inbox := &purgedInbox{}
 			outbox := &purgedOutbox{}
 			b := newBench(t, func(c *router.Config) {
-				inbox.Memory = c.Inbox.(*inboxstore.Memory)
-				outbox.Memory = c.Outbox.(*outboxstore.Memory)
+				inbox.Store = c.Inbox.(*inboxstore.Store)
+				outbox.Store = c.Outbox.(*outboxstore.Store)
 				c.Inbox = inbox
 				c.Outbox = outbox
 				c.EnableInbox = router.Off
@@ -78,7 +78,7 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 }
 
 // endlessInbox always has another full chunk.
-type endlessInbox struct{ *inboxstore.Memory }
+type endlessInbox struct{ *inboxstore.Store }
 
 func (endlessInbox) Purge(_ context.Context, _ inboxstore.Retention, limit int) (int64, error) {
 	time.Sleep(time.Millisecond)
@@ -88,8 +88,8 @@ func (endlessInbox) Purge(_ context.Context, _ inboxstore.Retention, limit int) 
 func TestC11_LongInboxPurgeDoesNotDelayTheOutbox(t *testing.T) {
 	outbox := &purgedOutbox{}
 	b := newBench(t, func(c *router.Config) {
-		outbox.Memory = c.Outbox.(*outboxstore.Memory)
-		c.Inbox = endlessInbox{c.Inbox.(*inboxstore.Memory)}
+		outbox.Store = c.Outbox.(*outboxstore.Store)
+		c.Inbox = endlessInbox{c.Inbox.(*inboxstore.Store)}
 		c.Outbox = outbox
 		c.Retention.Every = time.Millisecond
 	})

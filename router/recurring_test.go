@@ -17,14 +17,14 @@ func TestF4_CatchUpIsRequired(t *testing.T) {
 	}
 
 	for _, invalid := range []int{0, -1, 1001} {
-		_, err := router.New(prepareBench(withCatchUp(invalid)).cfg, nil)
+		_, err := router.New(prepareBench(t, withCatchUp(invalid)).cfg, nil)
 
 		require.ErrorContains(t, err, fmt.Sprint("Recurring[0].CatchUp must be between 1 and 1000, got ", invalid))
 		require.ErrorContains(t, err, "1 sends only the latest")
 	}
 
 	for _, valid := range []int{1, 1000} {
-		r, err := router.New(prepareBench(withCatchUp(valid)).cfg, nil)
+		r, err := router.New(prepareBench(t, withCatchUp(valid)).cfg, nil)
 
 		require.NoError(t, err)
 		require.NoError(t, r.Close())

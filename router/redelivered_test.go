@@ -31,13 +31,13 @@ func (redeliveryAwareWrapper) Redelivered(msg *message.Message) bool {
 
 // countedInbox counts the attempts to insert an inbox row.
 type countedInbox struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	begun *atomic.Int32
 }
 
 func (c countedInbox) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	c.begun.Add(1)
-	return c.Memory.TryBegin(ctx, key)
+	return c.Store.TryBegin(ctx, key)
 }
 
 // A4: the subscriber or SubscriberConfig.Redelivered decides whether a message is looked up before the
@@ -74,7 +74,7 @@ func TestA4_RedeliveriesAreLookedUpFirst(t *testing.T) {
 			in := make(chan *message.Message)
 			var begun atomic.Int32
 			b := newBench(t, func(c *router.Config) {
-				c.Inbox = countedInbox{Memory: c.Inbox.(*inboxstore.Memory), begun: &begun}
+				c.Inbox = countedInbox{Store: c.Inbox.(*inboxstore.Store), begun: &begun}
 			})
 			runs := 0
 			b.AddConsumerHandler("h", "in", test.wrap(redeliveryAware{in}), func(*message.Message) error {

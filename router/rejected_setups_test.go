@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // newBillingRouter returns a router with the handler "billing", and its log. The logger has no warning level, so
@@ -62,8 +62,8 @@ func startupError(t *testing.T, cfg router.Config, subscriber message.Subscriber
 	return (&bench{Router: r}).failedStartup(t)
 }
 
-func configWithMemoryInbox() router.Config {
-	return router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}
+func configWithInbox(t *testing.T) router.Config {
+	return router.Config{Inbox: inboxstore.New(testdb.New(t).Work)}
 }
 
 // loggingSubscriber is an application's wrapper.
@@ -73,13 +73,13 @@ func TestA27_BrokersHandlerNeedsAnInbox(t *testing.T) {
 	const event = "event=inbox_missing_for_broker"
 
 	t.Run("rejected", func(t *testing.T) {
-		err := startupError(t, router.Config{UnitOfWork: uow.NewMemory()}, make(fake.Subscriber))
+		err := startupError(t, router.Config{UnitOfWork: testdb.New(t).Work}, make(fake.Subscriber))
 
 		assert.ErrorContains(t, err, "rejects inbox_missing_for_broker")
 	})
 
 	t.Run("can be accepted", func(t *testing.T) {
-		cfg := router.Config{UnitOfWork: uow.NewMemory(), AcceptWarnings: []string{"inbox_missing_for_broker"}}
+		cfg := router.Config{UnitOfWork: testdb.New(t).Work, AcceptWarnings: []string{"inbox_missing_for_broker"}}
 
 		log := strictStartupLog(t, cfg, make(fake.Subscriber))
 
@@ -92,19 +92,19 @@ func TestA27_BrokersHandlerNeedsAnInbox(t *testing.T) {
 		subscriber message.Subscriber
 	}{
 		"with an inbox": {
-			cfg:        configWithMemoryInbox(),
+			cfg:        configWithInbox(t),
 			subscriber: make(fake.Subscriber),
 		},
 		"on a GoChannel": {
-			cfg:        router.Config{UnitOfWork: uow.NewMemory()},
+			cfg:        router.Config{UnitOfWork: testdb.New(t).Work},
 			subscriber: gochannel.NewGoChannel(gochannel.Config{}, nil),
 		},
 		"if the router turns the inbox off": {
-			cfg:        router.Config{UnitOfWork: uow.NewMemory(), EnableInbox: router.Off},
+			cfg:        router.Config{UnitOfWork: testdb.New(t).Work, EnableInbox: router.Off},
 			subscriber: make(fake.Subscriber),
 		},
 		"if the subscriber turns the inbox off": {
-			cfg:        router.Config{UnitOfWork: uow.NewMemory()},
+			cfg:        router.Config{UnitOfWork: testdb.New(t).Work},
 			subscriber: router.Configure(make(fake.Subscriber), router.SubscriberConfig{EnableInbox: router.Off}),
 		},
 	} {
@@ -156,7 +156,7 @@ func TestA27_NestedConfigureMustNotDiscardSettings(t *testing.T) {
 		},
 	} {
 		t.Run("rejected "+name, func(t *testing.T) {
-			err := startupError(t, configWithMemoryInbox(), test.subscriber)
+			err := startupError(t, configWithInbox(t), test.subscriber)
 
 			assert.ErrorContains(t, err, "rejects configure_discards_settings")
 			assert.ErrorContains(t, err, `settings="`+test.discarded+`"`)
@@ -166,7 +166,7 @@ func TestA27_NestedConfigureMustNotDiscardSettings(t *testing.T) {
 	t.Run("can be accepted", func(t *testing.T) {
 		accepting := router.SubscriberConfig{AcceptWarnings: []string{"configure_discards_settings"}}
 
-		log := strictStartupLog(t, configWithMemoryInbox(), nested(keyed, accepting))
+		log := strictStartupLog(t, configWithInbox(t), nested(keyed, accepting))
 
 		assert.False(t, log.Has("error"), log)
 		assert.True(t, log.Has("info", event, "accepted=true"), log)
@@ -180,7 +180,7 @@ func TestA27_NestedConfigureMustNotDiscardSettings(t *testing.T) {
 		"if the outer call changes a field": nested(router.SubscriberConfig{Batch: 10}, router.SubscriberConfig{Batch: 1}),
 	} {
 		t.Run("silent "+name, func(t *testing.T) {
-			log := strictStartupLog(t, configWithMemoryInbox(), subscriber)
+			log := strictStartupLog(t, configWithInbox(t), subscriber)
 
 			assert.NotContains(t, log.String(), event)
 		})
@@ -197,19 +197,19 @@ func TestA27_FanOutIsRejectedWithAnInbox(t *testing.T) {
 	}
 
 	t.Run("rejected", func(t *testing.T) {
-		err := startupError(t, configWithMemoryInbox(), newFanOut(t))
+		err := startupError(t, configWithInbox(t), newFanOut(t))
 
 		assert.ErrorContains(t, err, "rejects fanout_acks_early")
 	})
 
 	t.Run("rejected through a wrapper", func(t *testing.T) {
-		err := startupError(t, configWithMemoryInbox(), loggingSubscriber{newFanOut(t)})
+		err := startupError(t, configWithInbox(t), loggingSubscriber{newFanOut(t)})
 
 		assert.ErrorContains(t, err, "rejects fanout_acks_early")
 	})
 
 	t.Run("only logged without an inbox", func(t *testing.T) {
-		cfg := router.Config{UnitOfWork: uow.NewMemory(), EnableInbox: router.Off}
+		cfg := router.Config{UnitOfWork: testdb.New(t).Work, EnableInbox: router.Off}
 
 		log := strictStartupLog(t, cfg, newFanOut(t))
 
@@ -219,14 +219,14 @@ func TestA27_FanOutIsRejectedWithAnInbox(t *testing.T) {
 	t.Run("can be accepted", func(t *testing.T) {
 		accepting := router.SubscriberConfig{AcceptWarnings: []string{"fanout_acks_early"}}
 
-		log := strictStartupLog(t, configWithMemoryInbox(), router.Configure(newFanOut(t), accepting))
+		log := strictStartupLog(t, configWithInbox(t), router.Configure(newFanOut(t), accepting))
 
 		assert.False(t, log.Has("error"), log)
 		assert.True(t, log.Has("info", event, "accepted=true"), log)
 	})
 
 	t.Run("silent on a GoChannel", func(t *testing.T) {
-		log := strictStartupLog(t, configWithMemoryInbox(), gochannel.NewGoChannel(gochannel.Config{}, nil))
+		log := strictStartupLog(t, configWithInbox(t), gochannel.NewGoChannel(gochannel.Config{}, nil))
 
 		assert.NotContains(t, log.String(), event)
 	})
@@ -234,7 +234,7 @@ func TestA27_FanOutIsRejectedWithAnInbox(t *testing.T) {
 
 func TestA27_OnlyStrictRejectsACaution(t *testing.T) {
 	subscriber := router.Configure(make(fake.Subscriber), withoutInbox)
-	cfg := configWithMemoryInbox()
+	cfg := configWithInbox(t)
 
 	log := startupLog(t, cfg, subscriber)
 	assert.Equal(t, 1, log.Count("error", "event=inbox_off_for_broker"), log)
@@ -249,11 +249,11 @@ func TestA27_DeadHookNeedsAnInbox(t *testing.T) {
 	t.Run("the subscriber's hook is rejected", func(t *testing.T) {
 		subscriber := router.Configure(make(fake.Subscriber), router.SubscriberConfig{EnableInbox: router.Off, OnDead: hook})
 
-		assert.ErrorContains(t, startupError(t, configWithMemoryInbox(), subscriber), "watermill-inbox rejects dead_hook_skipped")
+		assert.ErrorContains(t, startupError(t, configWithInbox(t), subscriber), "watermill-inbox rejects dead_hook_skipped")
 	})
 
 	t.Run("the router's hook exempts a handler without an inbox", func(t *testing.T) {
-		cfg := configWithMemoryInbox()
+		cfg := configWithInbox(t)
 		cfg.OnDead = hook
 
 		log := startupLog(t, cfg, router.Configure(make(fake.Subscriber), withoutInbox))
@@ -366,8 +366,9 @@ func TestA14_InboxSubscriberHasOnlyTheKeyFunctionsOfItsBrokersHandler(t *testing
 	})
 
 	t.Run("a late pair starts in any order", func(t *testing.T) {
+		work := testdb.New(t).Work
 		for range 40 {
-			b := newBench(t)
+			b := newBenchOn(t, work)
 			b.AddConsumerHandler("first", "a", b.subscriber(), doNothing)
 			stop := testutil.Run(t, b)
 			addPair(b, keyed)

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // B6: a message is dead when its retries are exhausted, or earlier if the error is permanent. Every failed
@@ -176,7 +176,7 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 // A14: startup validates the retry settings, and each error names its field.
 func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	t.Run("invalid values", func(t *testing.T) {
-		b := prepareBench(withPauses(time.Second, -time.Second, 500*time.Hour), func(c *router.Config) {
+		b := prepareBench(t, withPauses(time.Second, -time.Second, 500*time.Hour), func(c *router.Config) {
 			c.Retry.Aside = 7
 		})
 
@@ -189,7 +189,7 @@ func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	})
 
 	t.Run("delay beyond the retention of dead messages", func(t *testing.T) {
-		b := prepareBench(withPauses(2*time.Hour), func(c *router.Config) {
+		b := prepareBench(t, withPauses(2*time.Hour), func(c *router.Config) {
 			c.Retention.Processed = -1
 			c.Retention.Dead = time.Hour
 		})
@@ -200,7 +200,7 @@ func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	})
 
 	t.Run("delay beyond the default retention of failure counts", func(t *testing.T) {
-		b := prepareBench(withPauses(360*time.Hour), func(c *router.Config) { c.Retention.Processed = -1 })
+		b := prepareBench(t, withPauses(360*time.Hour), func(c *router.Config) { c.Retention.Processed = -1 })
 
 		_, err := router.New(b.cfg, nil)
 		require.ErrorContains(t, err, "Retry.Pauses[0] (360h0m0s) must be less than half of the failure counts' retention (720h0m0s)")
@@ -257,7 +257,7 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 		},
 	} {
 		t.Run(text, func(t *testing.T) {
-			b := prepareBench(withoutOutbox)
+			b := prepareBench(t, withoutOutbox)
 			if c.router != nil {
 				c.router(&b.cfg)
 			}
@@ -280,8 +280,8 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 // messages.
 func TestB6_DefaultPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		inbox := inboxstore.NewMemory(work)
+		work := testdb.New(t).Work
+		inbox := inboxstore.New(work)
 		r, err := router.New(router.Config{Inbox: inbox}, nil)
 		require.NoError(t, err)
 

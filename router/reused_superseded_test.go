@@ -172,17 +172,6 @@ func TestRouterStoresAReusedIDThatFailsInAMiddleware(t *testing.T) {
 	s.requireDead(1)
 }
 
-func TestRouterKeepsASupersededMessageInMemory(t *testing.T) {
-	b := newBench(t, withInbox)
-	broker, publish := newSameIDBroker(t)
-	b.AddConsumerHandler("billing", "a", broker, failBroken)
-
-	testutil.Run(t, b)
-	publish("broken", "valid")
-	dead := b.listDead(t)
-	require.Len(t, dead, 1)
-}
-
 // failBroken fails permanently if the payload is "broken".
 func failBroken(msg *message.Message) error {
 	if string(msg.Payload) == "broken" {
@@ -312,7 +301,7 @@ func TestFailedReplayOfAReusedIDRunsNoHook(t *testing.T) {
 	require.Zero(t, s.hooks.Load())
 }
 
-func TestRouterDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {
+func TestRouterDoesNotRestoreAPayloadErasedByItsID(t *testing.T) {
 	b := newBench(t, withInbox)
 	broker, publish := newSameIDBroker(t)
 	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {

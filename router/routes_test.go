@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func routeTo(publisher message.Publisher, topics ...string) router.Route {
@@ -115,9 +116,12 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 				b.appendRow(t, outboxRow{topic: "mail", id: "first", orderingKey: "shared"})
 				b.appendRow(t, outboxRow{topic: "orders", id: "second", orderingKey: "shared"})
 
+				var backlog []outboxstore.Envelope
 				for i := range 500 { // more than a forwarder holds at a time
-					b.appendRow(t, outboxRow{topic: "mail", id: fmt.Sprint(i)})
+					backlog = append(backlog, outboxstore.Envelope{Topic: "mail", Message: message.NewMessage(fmt.Sprint(i), nil)})
 				}
+				_, err := b.outbox.AppendOwn(t.Context(), backlog...)
+				require.NoError(t, err)
 
 				for i := range 5 {
 					time.Sleep(20 * time.Second)
@@ -188,14 +192,14 @@ func TestRoutesAreValidated(t *testing.T) {
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
-			b := prepareBench(func(cfg *router.Config) { cfg.Routes = routes })
+			b := prepareBench(t, func(cfg *router.Config) { cfg.Routes = routes })
 			_, err := router.New(b.cfg, nil)
 			require.ErrorContains(t, err, want)
 		})
 	}
 
 	t.Run("no outbox and no topics", func(t *testing.T) {
-		b := prepareBench(func(cfg *router.Config) {
+		b := prepareBench(t, func(cfg *router.Config) {
 			cfg.Outbox = nil
 			cfg.Routes = []router.Route{routeTo(p, "a")}
 			cfg.Forwarder.Topics = outboxstore.OnlyTopics()
@@ -208,7 +212,7 @@ func TestRoutesAreValidated(t *testing.T) {
 	})
 
 	t.Run("every topic is excluded", func(t *testing.T) {
-		b := prepareBench(func(cfg *router.Config) {
+		b := prepareBench(t, func(cfg *router.Config) {
 			cfg.Publisher = nil
 			cfg.Routes = []router.Route{routeTo(p, "a")}
 			cfg.Forwarder.Topics = outboxstore.OnlyTopics("b")
@@ -255,7 +259,8 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 	main := &fake.Publisher{}
 	routed := &fake.Publisher{}
 	tagged := incomparablePublisher{Publisher: &fake.Publisher{}, tags: []string{"a"}}
-	outboxPublisher := prepareBench().outbox.Publisher(outboxstore.PublisherConfig{
+	work := testdb.New(t).Work
+	outboxPublisher := outboxstore.New(work).Publisher(outboxstore.PublisherConfig{
 		Describe: func(*outboxstore.Envelope) {},
 	})
 	for name, c := range map[string]struct {
@@ -283,7 +288,7 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 	} {
 		for _, how := range []string{"at startup", "late", "embedded"} {
 			t.Run(name+"/"+how, func(t *testing.T) {
-				b := newBench(t, func(cfg *router.Config) {
+				b := newBenchOn(t, work, func(cfg *router.Config) {
 					cfg.Routes = []router.Route{routeTo(routed, "routed"), routeTo(tagged, "tagged")}
 					cfg.Publisher = main
 					cfg.AcceptWarnings = []string{"handler_publisher_unused", "publisher_decorator_unused"}

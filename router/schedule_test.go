@@ -24,7 +24,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func publishDead(outbox message.Publisher, topic string) middleware.DeadHook {
@@ -50,7 +50,7 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		letters := make(fake.Sink, 2)
 		b := newBench(t, withPauses(time.Second, 10*time.Second), func(c *router.Config) {
-			c.OnDead = publishDead(c.Outbox.(*outboxstore.Memory).Publisher(), "dead_letters")
+			c.OnDead = publishDead(c.Outbox.(*outboxstore.Store).Publisher(), "dead_letters")
 			c.Publisher = letters
 		})
 
@@ -186,7 +186,7 @@ func TestB14_ChainRejectsAnUnsafeHook(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			test.cfg.Inbox = inboxstore.NewMemory(uow.NewMemory())
+			test.cfg.Inbox = inboxstore.New(testdb.New(t).Work)
 			test.cfg.OnDead = func(context.Context, inbox.Dead) error { return nil }
 
 			_, err := middleware.Chain(test.cfg)

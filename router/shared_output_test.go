@@ -185,9 +185,10 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			return nil
 		}
 
-		start := func() (in chan *message.Message, stop func()) {
+		start := func(middlewares ...message.HandlerMiddleware) (in chan *message.Message, stop func()) {
 			r, err := router.New(b.cfg, b.log)
 			require.NoError(t, err)
+			r.AddMiddleware(middlewares...)
 			in = make(chan *message.Message)
 			subscriber := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 100})
 			r.AddConsumerHandler("h", "in", subscriber, handler)
@@ -201,7 +202,20 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 		testutil.Receive(t, "the failed message's ack", bad.Acked()) // the message waits in the inbox for its retry
 		stop()
 
-		in, stop = start()
+		// The retry cannot be claimed during the first message's transaction. It is claimed earlier, and waits here.
+		claimed := make(chan struct{})
+		proceed := make(chan struct{})
+		in, stop = start(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if msg.UUID == "bad" {
+					close(claimed)
+					<-proceed
+				}
+				return next(msg)
+			}
+		})
+		testutil.Receive(t, "the retry", claimed, testutil.Within(2*time.Hour))
+
 		var sent []*message.Message
 		for _, id := range strings.Fields("first a b") {
 			msg := message.NewMessage(id, []byte("{}"))
@@ -210,7 +224,8 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			synctest.Wait()
 		}
 
-		time.Sleep(2 * time.Hour)
+		close(proceed)
+		synctest.Wait()
 		close(free)
 
 		for _, msg := range sent {

@@ -3,6 +3,8 @@ package router_test
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +26,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // bulkInsertInbox inserts the inbox rows of a shared transaction before any handler runs, like the Postgres store.
@@ -186,45 +189,47 @@ func TestA14_FaultsOfBatch(t *testing.T) {
 // A4, A21: a redelivered message is looked up first and gets a separate transaction. Its earlier delivery may have
 // failed, crashed the process, or still be running.
 func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
-	b := newBench(t)
-	in := make(chan *message.Message)
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		in := make(chan *message.Message)
+		free := make(chan struct{})
 
-	entered := make(chan struct{}, 10)
-	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			entered <- struct{}{}
-			return next(msg)
+		var mu sync.Mutex
+		transactions := map[uow.Conn][]string{}
+		subscriber := router.Configure(redeliveryAware{in}, router.SubscriberConfig{Batch: 10})
+		b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
+			if msg.UUID == "first" {
+				<-free
+			}
+
+			conn, err := b.cfg.UnitOfWork.Conn(msg.Context())
+			mu.Lock()
+			defer mu.Unlock()
+			transactions[conn] = append(transactions[conn], msg.UUID)
+			return err
+		})
+		testutil.Run(t, b)
+
+		var sent []*message.Message
+		for _, id := range []string{"first", "a", "again", "b"} {
+			msg := message.NewMessage(id, []byte("{}"))
+			if id == "again" {
+				msg.Metadata.Set("again", "yes")
+			}
+
+			sent = append(sent, msg)
+			in <- msg
+			synctest.Wait() // the first message blocks the handler, so the others queue up
 		}
-	})
 
-	free := make(chan struct{})
-	again := make(chan struct{})
-	subscriber := router.Configure(redeliveryAware{in}, router.SubscriberConfig{Batch: 10})
-	b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
-		switch msg.UUID {
-		case "first":
-			<-free
-		case "again":
-			close(again)
+		close(free)
+		for _, msg := range sent {
+			testutil.Receive(t, "the message's ack", msg.Acked())
 		}
-		return nil
+
+		want := [][]string{{"first"}, {"a", "b"}, {"again"}}
+		require.ElementsMatch(t, want, slices.Collect(maps.Values(transactions)))
 	})
-
-	testutil.Run(t, b)
-	first := message.NewMessage("first", []byte("{}"))
-	other := message.NewMessage("again", []byte("{}"))
-	other.Metadata.Set("again", "yes")
-
-	in <- first
-	testutil.Receive(t, "a message in the middleware", entered)
-
-	// The redelivery finishes although the first message is still being handled.
-	in <- other
-	testutil.Receive(t, "the run of the redelivery", again)
-	testutil.Receive(t, "the redelivery's ack", other.Acked())
-
-	close(free)
-	testutil.Receive(t, "the first message's ack", first.Acked())
 }
 
 // Startup logs the handlers that could benefit from shared transactions and have not set Batch.

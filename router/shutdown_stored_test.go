@@ -80,7 +80,7 @@ func TestA20_NackOfAHandlersOwnSubscriptionStillFails(t *testing.T) {
 		queue := fake.NewQueue(1, 1)
 		queue.Send("order")
 
-		b.AddConsumerHandler("relay", "orders", queue, func(msg *message.Message) error {
+		b.AddConsumerHandler("relay", "orders", inLeasedMode(queue), func(msg *message.Message) error {
 			messages, err := own.Subscribe(msg.Context(), "billing")
 			if err != nil {
 				return err

@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // countingStore is an ordinary decorator: it embeds the interface, and overrides an exported method.
@@ -119,7 +119,7 @@ func (batchingStore) TryBeginBatch(context.Context, []inbox.Key) ([]inbox.Outcom
 func (lookingStore) Seen(context.Context, inbox.Key) (bool, error) { return false, nil }
 
 func TestA22_WrapperWithABypassedMethodIsRejected(t *testing.T) {
-	store := inboxstore.NewMemory(uow.NewMemory())
+	store := inboxstore.New(testdb.New(t).Work)
 
 	for method, wrapper := range map[string]router.Inbox{
 		"Bury":          buryingStore{store},

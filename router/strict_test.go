@@ -188,7 +188,7 @@ func TestAcceptWarnings(t *testing.T) {
 
 	t.Run("unknown names", func(t *testing.T) {
 		for _, name := range []string{"max_attempts", "", "connection_pool_churn"} {
-			_, err := router.New(prepareBench(strict("inbox_off_for_broker", name)).cfg, nil)
+			_, err := router.New(prepareBench(t, strict("inbox_off_for_broker", name)).cfg, nil)
 			assert.ErrorContains(t, err, fmt.Sprintf("AcceptWarnings[1] %q is not", name))
 		}
 	})
@@ -270,7 +270,7 @@ func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 
 	runs := 0
 	stored := make(chan bool, 1)
-	b.AddConsumerHandler("billing", "a", fake.Prefetched(first, second), func(msg *message.Message) error {
+	b.AddConsumerHandler("billing", "a", inLeasedMode(fake.Prefetched(first, second)), func(msg *message.Message) error {
 		if msg.UUID == "2" {
 			return nil
 		}

@@ -169,7 +169,7 @@ func TestC12_SpanOfAPanickingPublisherFails(t *testing.T) {
 	for _, publisher := range []message.Publisher{choosyPublisher{}, panickingEachPublisher{}} {
 		t.Run(fmt.Sprintf("%T", publisher), func(t *testing.T) {
 			spans := checkedSpans(t, func(t *testing.T) {
-				b := prepareBench()
+				b := prepareBench(t)
 				b.appendTraced(t, "fatal", "rejected")
 				forwarder, err := outboxstore.NewForwarder(b.outbox, publisher, outboxstore.ForwarderConfig{Workers: 1})
 				require.NoError(t, err)

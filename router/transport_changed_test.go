@@ -23,7 +23,7 @@ import (
 
 func TestA22_ChangedTransportIsReported(t *testing.T) {
 	s := make(fake.Subscriber)
-	p := prepareBench().broker
+	p := prepareBench(t).broker
 	for name, c := range map[string]struct {
 		subscriber message.Subscriber
 		publisher  message.Publisher
@@ -126,7 +126,7 @@ func TestA22_UnreadableDeadlineShortensTheHold(t *testing.T) {
 func TestA16_UnreadableIsolationIsSerializable(t *testing.T) {
 	b := newBench(t)
 	cfg := router.SubscriberConfig{Joiner: noTransaction}
-	subscriber := router.Configure(&wmsql.Subscriber{Subscriber: &partitionedBroker{}}, cfg)
+	subscriber := router.Configure(&wmsql.Subscriber{Subscriber: &closingQueue{Queue: fake.NewQueue(1, 1)}}, cfg)
 	b.AddConsumerHandler("billing", "orders", subscriber, doNothing)
 
 	testutil.Run(t, b)

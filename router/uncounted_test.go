@@ -2,7 +2,6 @@ package router_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -62,7 +62,7 @@ func TestB6_TransientErrorOfTheApplicationCounts(t *testing.T) {
 				s := twoAttempts("nats.Subscriber")
 				s.deadLetter = source == "dead-letter topic"
 
-				app := newApplication(w, s)
+				app := newApplication(t, w, s)
 				byID := map[string]error{}
 				app.broker.partitions = [][]string{nil}
 				for i, cause := range causes {
@@ -148,7 +148,7 @@ func TestB6_B13_NackBacksOffWithoutAnAttempt(t *testing.T) {
 				s.retry.CountBeforeStart = w.mode == "leased"
 				s.chain.CountBeforeStart = true
 
-				app := newApplication(w, s)
+				app := newApplication(t, w, s)
 				n := &nacker{nacks: 5}
 				app.broker.partitions = [][]string{{"a1", "a2"}}
 
@@ -346,29 +346,22 @@ func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 	})
 }
 
-// occupy begins a delivery of a message as another replica would, and returns the function that rolls it back.
+// occupy leases a message as another replica would, and returns the function that releases it unprocessed.
 func (b *bench) occupy(t *testing.T, consumer, id string) (release func()) {
-	begun := make(chan struct{})
-	released := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() {
-		_ = b.cfg.UnitOfWork.Do(context.Background(), func(ctx context.Context) error {
-			_, err := b.inbox.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: id})
-			assert.NoError(t, err)
-			close(begun)
-			<-released
-			return errors.New("rolled back")
-		})
-	})
+	protocol := inboxtest.Protocol(b.inbox)
+	key := inbox.Key{Consumer: consumer, MessageID: id}
 
-	testutil.Receive(t, "the other replica's delivery", begun)
-	release = sync.OnceFunc(func() {
-		close(released)
-		running.Wait()
-	})
-	t.Cleanup(release)
+	var lease delivery.Lease
+	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) (err error) {
+		_, lease, err = protocol.TakeLease(ctx, key, 24*time.Hour)
+		return err
+	}))
 
-	return release
+	return func() {
+		assert.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
+			return protocol.ReleaseLease(ctx, key, lease)
+		}))
+	}
 }
 
 // A20: at shutdown, every message of a subscriber that cannot requeue is handled, stored or left in the broker.
@@ -469,6 +462,25 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 					failed              = map[string]bool{}
 				)
 
+				// SQLite's transactions take turns, so the runs take their time in a middleware, which the limit also covers.
+				b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						mu.Lock()
+						running++
+						most = max(most, running)
+						mu.Unlock()
+
+						defer func() {
+							mu.Lock()
+							defer mu.Unlock()
+							running--
+						}()
+
+						time.Sleep(time.Second)
+						return next(msg)
+					}
+				})
+
 				b.AddConsumerHandler("h", "in", router.Configure(subscriber, router.SubscriberConfig{Batch: c.batch}),
 					func(msg *message.Message) error {
 						mu.Lock()
@@ -479,15 +491,7 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 							return errPlanned
 						}
 
-						running++
-						most = max(most, running)
-						mu.Unlock()
-
-						time.Sleep(time.Second)
-						mu.Lock()
-						running--
 						done++
-
 						return nil
 					})
 

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // subscribeUnreadable delivers one message that the subscriber's marshaler cannot read.
@@ -26,10 +26,10 @@ func subscribeUnreadable(ctx context.Context, topic string) (<-chan *message.Mes
 // preserves contexts.
 func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
 	letters := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, Persistent: true}, nil)
-	work := uow.NewMemory()
+	work := testdb.New(t).Work
 	r, err := router.New(router.Config{
 		UnitOfWork: work,
-		Inbox:      inboxstore.NewMemory(work),
+		Inbox:      inboxstore.New(work),
 		DeadLetter: router.DeadLetter{Publisher: letters, Topic: "letters"},
 	}, nil)
 	require.NoError(t, err)
