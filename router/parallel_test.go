@@ -64,6 +64,7 @@ func (*competingBroker) Close() error { return nil }
 // skipped.
 func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 	configure := func(s message.Subscriber) message.Subscriber {
+		// Transactions on SQLite would take turns.
 		return router.Configure(s, router.SubscriberConfig{Consumer: "billing", Mode: router.Leased})
 	}
 	for name, wrap := range map[string]func(message.Subscriber) message.Subscriber{
