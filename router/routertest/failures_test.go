@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -43,11 +43,8 @@ func TestMisuseFailsTheTest(t *testing.T) {
 		"Advance got -1s":       func(t testing.TB) { _ = withHandler(t).Advance(-time.Second) },
 		"pass at most 1":        func(t testing.TB) { routertest.New(t, oneTry, oneTry) },
 		"NewService is set":     func(t testing.TB) { routertest.New(t, router.Config{NewService: true}) },
-		"is not supported; use": func(t testing.TB) { routertest.New(t, router.Config{UnitOfWork: uow.NewMemory()}) },
-		"must be SQL stores": func(t testing.TB) {
-			routertest.New(t, router.Config{Inbox: inboxstore.NewMemory(reuse(routertest.New(t)).UnitOfWork)})
-		},
-		"another harness": func(t testing.TB) { routertest.New(t, router.Config{UnitOfWork: routertest.New(t).Work}) },
+		"is not supported; use": func(t testing.TB) { routertest.New(t, router.Config{UnitOfWork: fake.NewUnitOfWork()}) },
+		"another harness":       func(t testing.TB) { routertest.New(t, router.Config{UnitOfWork: routertest.New(t).Work}) },
 		"migrate": func(t testing.TB) {
 			db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "empty.db"))
 			require.NoError(t, err)

@@ -21,7 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // lookedInto counts the inbox lookups that precede a transaction.
@@ -43,9 +43,9 @@ func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
 	theirs, ours := sides(t, cfg)
 	remove(t, url, []string{topic}, nil)
 	var looks, runs atomic.Int32
-	work := uow.NewMemory()
-	memory := inboxstore.NewMemory(work)
-	store := inboxtest.WithProtocol(memory, lookedInto{Inbox: storeapi.InboxOf(memory), looks: &looks})
+	work := testdb.New(t).Work
+	inner := inboxstore.New(work)
+	store := inboxtest.WithProtocol(inner, lookedInto{Inbox: storeapi.InboxOf(inner), looks: &looks})
 	r, err := router.New(router.Config{
 		UnitOfWork: work, Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 5, Pauses: []time.Duration{}}, // a failed delivery goes back to the broker
 	}, nil)
