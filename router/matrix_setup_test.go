@@ -32,7 +32,8 @@ import (
 // wiring is a way to put a handler behind the pipeline.
 type wiring struct{ method, wrapper, mode string }
 
-// forEachWiring runs test for every combination of registration method, wrapper and mode that exists.
+// forEachWiring runs test for every combination of registration method, wrapper and mode that exists. With -short, it
+// varies the wrapper and the mode only for AddHandler.
 func forEachWiring(t *testing.T, test func(*testing.T, wiring)) {
 	for _, method := range []string{
 		"AddHandler",
@@ -52,7 +53,13 @@ func forEachWiring(t *testing.T, test func(*testing.T, wiring)) {
 				}
 
 				w := wiring{method: method, wrapper: wrapper, mode: mode}
-				t.Run(method+"/"+wrapper+"/"+mode, func(t *testing.T) { test(t, w) })
+				isPlain := wrapper == "bare" && mode == "transactional"
+				t.Run(method+"/"+wrapper+"/"+mode, func(t *testing.T) {
+					if method != "AddHandler" && !isPlain {
+						testutil.Extended(t)
+					}
+					test(t, w)
+				})
 			}
 		}
 	}
