@@ -9,12 +9,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // B6: the backoff after a nack grows even if more messages recur than the process can remember.
 func TestB6_MostNackCountsSurviveAboveTheLimit(t *testing.T) {
-	a := newAttempts(inboxstore.NewMemory(uow.NewMemory()), AttemptsConfig{})
+	a := newAttempts(inboxstore.New(testdb.New(t).Work), AttemptsConfig{})
 	remembered := 0
 	const messages = bounded.DefaultLimit + 10
 

@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // withAttempts wraps handler in a chain that retries it and counts its failed deliveries.
@@ -281,8 +281,8 @@ func (unresponsiveStore) Fail(ctx context.Context, _ delivery.Failure, _ deliver
 // is not counted.
 func TestB6_D5_CountThatIsNotAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		memory := inboxstore.NewMemory(uow.NewMemory())
-		store := inboxtest.WithProtocol(memory, unresponsiveStore{storeapi.InboxOf(memory)})
+		plain := inboxstore.New(testdb.New(t).Work)
+		store := inboxtest.WithProtocol(plain, unresponsiveStore{storeapi.InboxOf(plain)})
 		cfg := middleware.AttemptsConfig{InboxConfig: fixedConsumer}
 		handler := middleware.Attempts(store, cfg)(returning(errPlanned))
 		start := time.Now()

@@ -11,24 +11,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// BenchmarkDelivery measures the overhead of the middlewares without a database. "no-op" measures only the chain;
-// "memory" adds an in-memory store.
+// BenchmarkDelivery measures the overhead of the middlewares. "no-op" measures only the chain, and "sqlite" adds
+// the store and its transactions.
 func BenchmarkDelivery(b *testing.B) {
-	work := uow.NewMemory()
+	sqlite := inboxstore.New(testdb.New(b).Work)
 	for _, store := range []struct {
 		name  string
+		work  *uow.UnitOfWork
 		fresh middleware.InboxStore
 		again middleware.InboxStore
 	}{
-		{name: "no-op", fresh: fixedResultStore{outcome: inbox.Fresh}, again: fixedResultStore{outcome: inbox.Duplicate}},
-		{name: "memory", fresh: inboxstore.NewMemory(work), again: inboxstore.NewMemory(work)},
+		{
+			name: "no-op", work: fake.NewUnitOfWork(),
+			fresh: fixedResultStore{outcome: inbox.Fresh}, again: fixedResultStore{outcome: inbox.Duplicate},
+		},
+		{name: "sqlite", work: sqlite.UnitOfWork(), fresh: sqlite, again: sqlite},
 	} {
 		b.Run(store.name+"/fresh", func(b *testing.B) {
-			handler := benchmarked(work, store.fresh)
+			handler := benchmarked(store.work, store.fresh)
 			messages := make([]*message.Message, b.N)
 			for i := range messages {
 				messages[i] = message.NewMessage(strconv.Itoa(b.N)+"-"+strconv.Itoa(i), nil)
@@ -43,7 +49,7 @@ func BenchmarkDelivery(b *testing.B) {
 		})
 
 		b.Run(store.name+"/duplicate", func(b *testing.B) {
-			handler := benchmarked(work, store.again)
+			handler := benchmarked(store.work, store.again)
 			msg := message.NewMessage("m", nil)
 			deliverBenchmarked(b, handler, msg)
 
@@ -74,7 +80,7 @@ func deliverBenchmarked(b *testing.B, handler message.HandlerFunc, msg *message.
 // gain of growStack in package pipeline.
 func BenchmarkChain(b *testing.B) {
 	chain, err := middleware.Chain(middleware.ChainConfig{
-		Inbox:       inboxstore.NewMemory(uow.NewMemory()),
+		Inbox:       newFreshStore(fake.NewUnitOfWork()),
 		InboxConfig: fixedConsumer,
 	})
 	require.NoError(b, err)

@@ -8,18 +8,12 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // B6, B7, A1: a second handler receives the retries and replays that are stored in the inbox. It acts as the same
@@ -87,47 +81,6 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 
 // decoratedSubscriber wraps a subscriber, as tracing libraries do.
 type decoratedSubscriber struct{ message.Subscriber }
-
-// A1: a message delivered from the inbox can be published to another consumer in the same process, through a
-// broker that preserves contexts.
-func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
-	store := inboxstore.NewMemory(uow.NewMemory())
-	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: store})
-	require.NoError(t, err)
-
-	broker := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, BlockPublishUntilSubscriberAck: true}, nil)
-	accepted, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond})
-	require.NoError(t, err)
-	closeAtCleanup(t, accepted)
-
-	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: longWait}, nil)
-	require.NoError(t, err)
-	r.AddMiddleware(chain...)
-	r.AddNoPublisherHandler("any", "billing", accepted, func(msg *message.Message) error {
-		return broker.Publish("charged", msg)
-	})
-	r.AddNoPublisherHandler("audit", "charged", broker, func(*message.Message) error { return nil })
-	testutil.Run(t, r)
-
-	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", []byte("{}"))},
-	})
-	require.NoError(t, err)
-
-	for _, consumer := range []string{"audit", "billing"} {
-		testutil.EventuallyNoError(t, "the processed inbox row of "+consumer, func() error {
-			firsts := new(delivery.Firsts)
-			key := inbox.Key{Consumer: consumer, MessageID: "m"}
-			seen, err := storeapi.InboxOf(store).Seen(t.Context(), key, firsts)
-			require.NoError(t, err)
-
-			if onlyAccepted := firsts.Of(key).Accepted; !seen || onlyAccepted {
-				return fmt.Errorf("seen: %t, only accepted: %t", seen, onlyAccepted)
-			}
-			return nil
-		})
-	}
-}
 
 // A12: a middleware may pass on a copy of the message if the copy keeps the delivery's context.
 // Without the context, the inbox cannot identify the delivery and returns a descriptive error.

@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -269,16 +270,16 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 		_, err := middleware.Chain(cfg)
 		require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
 
-		cfg.Outbox = outboxstore.NewMemory(uow.NewMemory())
+		cfg.Outbox = outboxstore.New(testdb.New(t).Work)
 		_, err = middleware.Chain(cfg)
 		require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
 	})
 
 	t.Run("several problems", func(t *testing.T) {
 		_, err := middleware.Chain(middleware.ChainConfig{
-			UnitOfWork:      uow.NewMemory(),
-			Inbox:           inboxstore.NewMemory(uow.NewMemory()),
-			Outbox:          outboxstore.NewMemory(uow.NewMemory()),
+			UnitOfWork:      testdb.New(t).Work,
+			Inbox:           inboxstore.New(testdb.New(t).Work),
+			Outbox:          outboxstore.New(testdb.New(t).Work),
 			Application:     []message.HandlerMiddleware{middleware.Recover, nil},
 			DeadLetterTopic: "dead",
 			Retry:           middleware.RetryConfig{Tries: -1, Interval: -time.Second},

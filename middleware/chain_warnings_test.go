@@ -8,12 +8,12 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func TestA27_ChainRejectsADeadLetterPublisherWithoutConfirms(t *testing.T) {
 	cfg := middleware.ChainConfig{
-		Inbox:               inboxstore.NewMemory(uow.NewMemory()),
+		Inbox:               inboxstore.New(testdb.New(t).Work),
 		DeadLetterTopic:     "dead",
 		DeadLetterPublisher: &amqp.Publisher{},
 	}

@@ -12,17 +12,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This example makes the handlers of a plain Watermill router idempotent. The order is delivered
 // twice and the handler's first run fails, but the outbox receives exactly one invoice.
 func ExampleChain() {
 	ctx := context.Background()
-	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
-	outbox := outboxstore.NewMemory(work)
+	work, closeDatabase := openDatabase() // in a service: uow.New(uow.SQLX(db), dialect.Postgres)
+	defer closeDatabase()
 
-	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: inboxstore.NewMemory(work), Outbox: outbox})
+	outbox := outboxstore.New(work)
+
+	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: inboxstore.New(work), Outbox: outbox})
 	if err != nil {
 		panic(err)
 	}

@@ -10,15 +10,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A handler that calls a remote service runs without a transaction. The messages that it publishes
 // reach the outbox only if it succeeds.
 func ExampleLeased() {
-	work := uow.NewMemory() // uow.New(uow.SQLX(db), dialect.Postgres) in a service
-	inbox := inboxstore.NewMemory(work)
-	outbox := outboxstore.NewMemory(work)
+	work, closeDatabase := openDatabase() // in a service: uow.New(uow.SQLX(db), dialect.Postgres)
+	defer closeDatabase()
+
+	inbox := inboxstore.New(work)
+	outbox := outboxstore.New(work)
 	tries := 0
 	ship := middleware.Leased(work, inbox, middleware.LeasedConfig{
 		Inbox:  middleware.InboxConfig{Consumer: func(*message.Message) string { return "shipping" }},

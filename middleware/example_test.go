@@ -2,16 +2,34 @@ package middleware_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+// openDatabase returns a unit of work on a temporary SQLite database that has the library's tables.
+func openDatabase() (work *uow.UnitOfWork, closeDatabase func()) {
+	db, err := sql.Open("sqlite", ":memory:")
+	if err != nil {
+		panic(err)
+	}
+	db.SetMaxOpenConns(1) // each connection would have a separate database
+
+	if err := migrate.Up(context.Background(), db, dialect.SQLite); err != nil {
+		panic(err)
+	}
+
+	return uow.New(uow.SQL(db), dialect.SQLite), func() { _ = db.Close() }
+}
 
 // deliver simulates a broker: it redelivers a message until the handler succeeds.
 func deliver(handler message.HandlerFunc, id string) (deliveries int) {
@@ -55,8 +73,10 @@ func Example_deduplicatorLosesAFailedMessage() {
 // rolled back, so the redelivery runs the handler again. After a success, redeliveries are skipped.
 func Example() {
 	charges := 0
-	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
-	once := middleware.Inbox(inboxstore.NewMemory(work), middleware.InboxConfig{
+	work, closeDatabase := openDatabase() // in a service: uow.New(uow.SQLX(db), dialect.Postgres)
+	defer closeDatabase()
+
+	once := middleware.Inbox(inboxstore.New(work), middleware.InboxConfig{
 		Consumer: func(*message.Message) string { return "billing" },
 	})
 	handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(once(failsOnce(&charges)))

@@ -23,6 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -245,7 +246,7 @@ func TestA12_WrongOrderIsLoud(t *testing.T) {
 	for name, handler := range map[string]message.HandlerFunc{
 		"the inbox is outside the transaction": withInbox(middleware.UnitOfWork(b.work, b.uowCfg)(write)),
 		"there is no transaction":              withInbox(write),
-		"another database has the transaction": middleware.UnitOfWork(uow.NewMemory(), b.uowCfg)(withInbox(write)),
+		"another database has the transaction": middleware.UnitOfWork(testdb.New(t).Work, b.uowCfg)(withInbox(write)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)

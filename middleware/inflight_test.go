@@ -14,15 +14,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // A4, A19: the message is still leased by a process that ran the handler in leased mode. The delivery waits
 // outside the transaction, because immediate nacks would exhaust the broker's delivery limit.
 func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		store := inboxstore.NewMemory(work)
+		work := testdb.New(t).Work
+		store := inboxstore.New(work)
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			_, _, err := inboxtest.Protocol(store).TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m"}, time.Minute)
 			return err
@@ -50,10 +50,10 @@ func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 // A6: the delivery waits only as long as the configured lock timeout, because it blocks later messages.
 func TestA6_DeliveryIsHeldForTheLockWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
+		work := testdb.New(t).Work
 		const wait = 100 * time.Millisecond
-		memory := inboxstore.NewMemory(work)
-		store := inboxtest.WithProtocol(memory, lockWaitStore{Inbox: storeapi.InboxOf(memory), wait: wait})
+		plain := inboxstore.New(work)
+		store := inboxtest.WithProtocol(plain, lockWaitStore{Inbox: storeapi.InboxOf(plain), wait: wait})
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			_, _, err := inboxtest.Protocol(store).TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m"}, time.Minute)
 			return err

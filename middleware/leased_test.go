@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -103,9 +104,9 @@ func TestA15_FailureFreesTheMessage(t *testing.T) {
 // A15, A4: a delivery of a leased message waits, at most until the lease expires, and then returns ErrInFlight.
 // The first delivery after the expiry takes over.
 func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the in-memory store uses the fake clock for leases
-		work := uow.NewMemory()
-		store := inboxstore.NewMemory(work)
+	synctest.Test(t, func(t *testing.T) { // the database uses the fake clock for leases
+		work := testdb.New(t).Work
+		store := inboxstore.New(work)
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			_, _, err := inboxtest.Protocol(store).TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m1"}, 7*time.Second)
 			return err

@@ -15,7 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // This test replaces the default logger, so it cannot run in parallel.
@@ -28,7 +28,7 @@ func TestE12_ChainWithoutLoggerLogsDeadMessagesToSlog(t *testing.T) {
 		var out bytes.Buffer
 		slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
 
-		config := middleware.ChainConfig{Inbox: inboxstore.NewMemory(uow.NewMemory())}
+		config := middleware.ChainConfig{Inbox: inboxstore.New(testdb.New(t).Work)}
 		config.Consumer = func(*message.Message) string { return "billing" }
 		config.Logger = logger
 		chain, err := middleware.Chain(config)

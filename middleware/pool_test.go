@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -47,7 +46,7 @@ var transactionKinds = []string{"separate", "chain", "shared", "batch"}
 // handler runs fn in the given kind of transaction. Each handler has a separate unit of work.
 func (p *boundedPool) handler(t *testing.T, kind string, fn func(context.Context) error) message.HandlerFunc {
 	work := uow.New(p.beginner(), dialect.SQLite)
-	store := inboxstore.NewMemory(work)
+	store := newFreshStore(work)
 	identity := middleware.InboxConfig{Consumer: p.cfg.Consumer, Logger: p.log}
 	next := withoutOutput(func(msg *message.Message) error { return fn(msg.Context()) })
 
@@ -295,7 +294,7 @@ func TestA24_StallIsLogged(t *testing.T) {
 				}
 
 				if c.joined {
-					kind = "separate" // a memory store cannot join
+					kind = "separate" // the chain's startup check would need a connection
 					tx, err := p.db.BeginTx(t.Context(), nil)
 					require.NoError(t, err)
 					p.cfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }

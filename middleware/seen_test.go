@@ -14,9 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 // A4: a message marked as redelivered is looked up before a transaction begins. Unmarked and unknown
@@ -58,8 +59,8 @@ func (failingSeer) Seen(context.Context, inbox.Key, *delivery.Firsts) (bool, err
 
 // A19: if the lookup fails, the message is passed to the next handler.
 func TestA19_FailedLookDecidesNothing(t *testing.T) {
-	memory := inboxstore.NewMemory(uow.NewMemory())
-	store := inboxtest.WithProtocol(memory, failingSeer{storeapi.InboxOf(memory)})
+	plain := inboxstore.New(testdb.New(t).Work)
+	store := inboxtest.WithProtocol(plain, failingSeer{storeapi.InboxOf(plain)})
 	h := middleware.Seen(store, middleware.InboxConfig{}, alwaysRedelivered)(returning(errPlanned))
 	_, err := h(message.NewMessage("m", nil))
 
@@ -85,24 +86,20 @@ func (a anyOfStores) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome
 	return slices.Max(outcomes), errors.Join(errs...)
 }
 
+// recordingDuplicateStore reports every message as a duplicate, and records its original in the context.
+type recordingDuplicateStore struct{ noOpStore }
+
+func (recordingDuplicateStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	delivery.FirstsIn(ctx).Add(key, delivery.First{MessageID: "original"})
+	return inbox.Duplicate, nil
+}
+
 // B8: several goroutines may query stores with the context of one delivery. A
 // concurrent map write would crash the process despite Recover. The race detector finds it reliably.
 func TestB8_StoreThatAsksSeveralStoresAtOnce(t *testing.T) {
-	work := uow.NewMemory()
-	var stores []middleware.InboxStore
-	key := inbox.Key{Consumer: "consumer", MessageID: "m"}
-	for range 8 {
-		store := inboxstore.NewMemory(work)
-		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
-			_, err := store.TryBegin(ctx, key)
-			return err
-		}))
-
-		stores = append(stores, store)
-	}
-
+	stores := slices.Repeat([]middleware.InboxStore{recordingDuplicateStore{}}, 8)
 	handler := middleware.Inbox(anyOfStores{InboxStore: stores[0], stores: stores}, fixedConsumer)(withoutOutput(mustNotRun(t)))
-	handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(handler)
+	handler = middleware.UnitOfWork(fake.NewUnitOfWork(), middleware.UnitOfWorkConfig{})(handler)
 
 	for range 2_000 {
 		_, err := handler(message.NewMessage("m", nil))

@@ -75,7 +75,8 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 		t.Run(fmt.Sprint(test.size, " connections, ", test.handler), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pool := &countingPool{size: test.size}
-				handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
+				work := uow.New(pool, dialect.SQLite)
+				handle := middleware.Shared(work, newFreshStore(work), middleware.SharedConfig{
 					Inbox: middleware.InboxConfig{Consumer: consumerNamed("c")},
 				})(func(*message.Message) ([]*message.Message, error) {
 					time.Sleep(test.handler)
@@ -111,7 +112,8 @@ func (duplicateStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error
 func TestA21_BacklogOfDuplicatesFillsTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := &countingPool{size: 24}
-		handle := middleware.Shared(uow.New(pool, dialect.SQLite), duplicateStore{}, middleware.SharedConfig{
+		work := uow.New(pool, dialect.SQLite)
+		handle := middleware.Shared(work, duplicateStore{newFreshStore(work)}, middleware.SharedConfig{
 			Inbox: middleware.InboxConfig{Consumer: consumerNamed("c")},
 		})(func(*message.Message) ([]*message.Message, error) { return nil, assert.AnError })
 
@@ -144,10 +146,10 @@ func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
 
 	for name, build := range map[string]func(*uow.UnitOfWork) message.HandlerFunc{
 		"Shared": func(work *uow.UnitOfWork) message.HandlerFunc {
-			return middleware.Shared(work, freshStore{}, middleware.SharedConfig{Inbox: cfg})(fail)
+			return middleware.Shared(work, newFreshStore(work), middleware.SharedConfig{Inbox: cfg})(fail)
 		},
 		"Batch": func(work *uow.UnitOfWork) message.HandlerFunc {
-			return middleware.Batch(work, freshStore{}, middleware.BatchConfig{Inbox: cfg}, failBatch)
+			return middleware.Batch(work, newFreshStore(work), middleware.BatchConfig{Inbox: cfg}, failBatch)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

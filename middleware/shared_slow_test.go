@@ -1,7 +1,6 @@
 package middleware_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -12,36 +11,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// freshStore reports every message as new.
-type freshStore struct {
-	storeapi.DedupHandle[freshProtocol]
-}
-
-func (freshStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
-	return inbox.Fresh, nil
-}
-
-func (freshStore) Complete(context.Context, inbox.Key) error        { return nil }
-func (freshStore) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }
-
-// freshProtocol is the protocol of a freshStore. It has only the operations that the tests reach.
-type freshProtocol struct{ storeapi.Dedup }
-
-func (freshProtocol) TryBeginBatch(_ context.Context, keys []inbox.Key, _ delivery.BeginOptions) ([]inbox.Outcome, error) {
-	return make([]inbox.Outcome, len(keys)), nil
-}
-
-func (freshProtocol) LockWait() time.Duration       { return 0 }
-func (freshProtocol) UnitOfWork() *uow.UnitOfWork   { return uow.NewMemory() }
-func (freshProtocol) Intakes() delivery.IntakeStore { return nil }
-func (freshProtocol) Unwrapped() any                { return nil }
 
 // A21: blocked handlers delay other messages only briefly. With one blocked handler, the others keep sharing
 // transactions. When all shared transactions are blocked, messages are handled individually.
@@ -49,11 +22,11 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 	for _, hang := range []int{1, 5} {
 		t.Run(fmt.Sprint(hang, " hang"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				work := uow.NewMemory()
+				work := fake.NewUnitOfWork()
 				open := make(chan bool)
 				var mu sync.Mutex
 				handled := 0
-				h := middleware.Shared(work, freshStore{}, middleware.SharedConfig{
+				h := middleware.Shared(work, newFreshStore(work), middleware.SharedConfig{
 					Inbox: middleware.InboxConfig{Consumer: consumerNamed("c")},
 				})(func(msg *message.Message) ([]*message.Message, error) {
 					if strings.HasPrefix(msg.UUID, "hangs") {

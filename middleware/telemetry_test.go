@@ -17,8 +17,8 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // traces installs a recording tracer provider for the test. It sets the global provider, because the library uses it.
@@ -116,7 +116,7 @@ func TestAllocationsOfADelivery(t *testing.T) {
 	otel.SetTracerProvider(noop.NewTracerProvider())
 	t.Cleanup(func() { otel.SetTracerProvider(before) })
 
-	work := uow.NewMemory()
+	work := fake.NewUnitOfWork()
 	for name, c := range map[string]struct {
 		outcome inbox.Outcome
 		most    float64

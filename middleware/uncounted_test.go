@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -25,8 +26,8 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 	for _, mode := range []string{"transactional", "shared", "leased", "batch", "joined"} {
 		t.Run(mode, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				work := uow.NewMemory()
-				store := inboxstore.NewMemory(work)
+				work := testdb.New(t).Work
+				store := inboxstore.New(work)
 
 				var cause error
 				handler := withoutOutput(func(*message.Message) error { return cause })
@@ -87,7 +88,7 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 // A21: a message that its batch handler nacks rolls back one batch, not one per delivery.
 func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
+		work := testdb.New(t).Work
 		rolledBack := 0
 		nackOne := func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 			if i := slices.IndexFunc(batch, func(msg *message.Message) bool { return msg.UUID == "nacked" }); i >= 0 {
@@ -99,7 +100,7 @@ func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 			return nil, nil
 		}
 		cfg := middleware.BatchConfig{MaxMessages: 3, Wait: time.Second, Inbox: fixedConsumer}
-		handler := middleware.Batch(work, inboxstore.NewMemory(work), cfg, nackOne)
+		handler := middleware.Batch(work, inboxstore.New(work), cfg, nackOne)
 
 		for round := range 4 {
 			var deliveries sync.WaitGroup
