@@ -16,7 +16,7 @@ import (
 )
 
 func TestB1_B11_FailedAcceptedMessageKeepsItsIdentity(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.start()
 		a.failAccepted(keyed("a"))
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
@@ -28,7 +28,7 @@ func TestB1_B11_FailedAcceptedMessageKeepsItsIdentity(t *testing.T) {
 }
 
 func TestB1_B11_WebhookRefusesAChangedBodyDuringBackoff(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		hook, err := inboxstore.Webhook(a.store, inboxstore.WebhookConfig{
 			Consumers:     []string{"billing"},
 			IDHeader:      "Id",
@@ -51,7 +51,7 @@ func TestB1_B11_WebhookRefusesAChangedBodyDuringBackoff(t *testing.T) {
 }
 
 func TestB1_B11_AcceptRecognizesAWaitingBrokerMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("a"), pause)
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
 		a.requireConflict(withPayload("a", "other"))
@@ -60,7 +60,7 @@ func TestB1_B11_AcceptRecognizesAWaitingBrokerMessage(t *testing.T) {
 }
 
 func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("a"), time.Microsecond)
 		subscriber := a.subscriber()
 		defer subscriber.Close()
@@ -78,7 +78,7 @@ func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
 }
 
 func TestB11_CorrectedResendReplacesAWaitingMessageButNotAnEdit(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.kill(a.start(), withPayload("edited", "broken"))
 		a.stop()
 		_, err := a.store.EditDead(t.Context(), a.dead()[0].Seq, inboxstore.Edit{Payload: []byte("edit"), By: "operator"})

@@ -37,23 +37,14 @@ var beforeDeadline = testutil.Within(deadline)
 
 var errDown = errors.New("the payment service is unavailable")
 
-type store interface {
-	router.Inbox
-	Stored(context.Context, string) (inboxstore.Stored, error)
-	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
-	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
-	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
-	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
-	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
-}
-
 // app is a service with the handler "billing" on the topic "orders". By default a message is dead after two failures.
 type app struct {
 	t     *testing.T
-	store store
-	sql   *inboxstore.Store // nil for the memory store
-	db    *harness.Database // nil for the memory store
+	store *inboxstore.Store
+	db    *harness.Database // nil on the fake clock
 	log   *testlog.Logger
+
+	hasFakeClock bool
 
 	// openHooks counts the hooks whose transactions have not run their callbacks. The rows are visible before that.
 	openHooks atomic.Int32
@@ -71,13 +62,12 @@ type app struct {
 	stops    []func()
 }
 
-func newApp(t *testing.T, s store, poll time.Duration) *app {
+func newApp(t *testing.T, s *inboxstore.Store, poll time.Duration) *app {
 	a := &app{t: t, store: s, log: testlog.New(), consumer: "billing"}
-	a.sql, _ = s.(*inboxstore.Store)
 	a.handler = func(m *message.Message) error { return a.commit(m, string(m.Payload)) }
 
 	a.cfg = router.Config{
-		Inbox: s, Accepted: inboxstore.SubscriberConfig{Poll: poll},
+		Inbox: unchecked{s}, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{pause}, Aside: router.On},
 	}
 
@@ -192,7 +182,7 @@ func (a *app) await(what string, done func() bool) {
 	testutil.Eventually(a.t, what, done, beforeDeadline, testutil.Showing(a.log.String))
 }
 
-// advance moves the fake clock. It panics outside of inMemory.
+// advance moves the fake clock. It panics outside of onFakeClock.
 func advance(d time.Duration) {
 	synctest.Wait()
 	time.Sleep(d)
@@ -245,7 +235,7 @@ func (a *app) failAccepted(m *message.Message) {
 	defer a.down.Store(false)
 	a.accept(m)
 	a.await("the failure", func() bool { return a.attempts(m.UUID) > 0 || len(a.dead()) > 0 })
-	if a.sql == nil {
+	if a.hasFakeClock {
 		synctest.Wait() // the last failure is counted before the message is dead
 	}
 }
@@ -262,11 +252,11 @@ func (a *app) postpone(topic string, m *message.Message, wait time.Duration) {
 
 // retry makes the waiting messages due.
 func (a *app) retry() {
-	if a.sql == nil {
+	if a.hasFakeClock {
 		advance(pause * 5 / 4)
 		return
 	}
-	a.changeAll(a.sql.RetryAllNow)
+	a.changeAll(a.store.RetryAllNow)
 }
 
 // replay replays the dead messages in bulk, including the compensated ones.

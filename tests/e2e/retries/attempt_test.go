@@ -40,7 +40,7 @@ func TestB14_AttemptCountsStoredDeliveries(t *testing.T) {
 		"CountBeforeStart": func(a *app) { a.cfg.Retry.CountBeforeStart = true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				a.cfg.Retry.Tries = 2
 				a.cfg.Retry.Interval = time.Microsecond
 				a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
@@ -60,7 +60,7 @@ func TestB14_AttemptCountsStoredDeliveries(t *testing.T) {
 }
 
 func TestB14_AttemptCountsRedeliveriesOnEveryReplica(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 3, Pauses: []time.Duration{}}
 		a.sub.OrderingKey = nil
 		seen := a.recordAttempts()
@@ -76,7 +76,7 @@ func TestB14_AttemptCountsRedeliveriesOnEveryReplica(t *testing.T) {
 }
 
 func TestB14_AttemptAdvancesDuringAHeldBackoff(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		seen := a.recordAttempts()
 		chain, err := middleware.Chain(middleware.ChainConfig{
 			Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: middleware.RetryPolicy{Pauses: []time.Duration{time.Second, time.Second}},
@@ -88,7 +88,7 @@ func TestB14_AttemptAdvancesDuringAHeldBackoff(t *testing.T) {
 }
 
 func TestB14_AttemptOfEachMessageInOneTransaction(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		var seen recorder
 		record := func(m *message.Message) error {
 			n, err := middleware.Attempt(m.Context())
@@ -154,7 +154,7 @@ func TestB14_AttemptIsNeverGuessed(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, n)
 
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.sub = router.SubscriberConfig{EnableInbox: router.Off}
 		a.handler = func(m *message.Message) error {

@@ -11,7 +11,7 @@ import (
 func TestB12_BacklogCountsByConsumerAndTopic(t *testing.T) {
 	onSQL(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("dead"), pause)
-		require.Equal(t, 1, a.changeAll(a.sql.GiveUpAll))
+		require.Equal(t, 1, a.changeAll(a.store.GiveUpAll))
 
 		a.postpone("orders", msg("a"), pause)
 		a.postpone("orders", ordered("b"), pause)
@@ -20,7 +20,7 @@ func TestB12_BacklogCountsByConsumerAndTopic(t *testing.T) {
 		a.consumer = "shipping"
 		a.postpone("orders", msg("a"), pause)
 		a.tick()
-		backlog, err := a.sql.Backlog(t.Context())
+		backlog, err := a.store.Backlog(t.Context())
 		require.NoError(t, err)
 
 		for i, b := range backlog {

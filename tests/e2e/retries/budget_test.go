@@ -32,7 +32,7 @@ func (a *app) attempts(id string) int {
 }
 
 func TestB6_RetryAfterBudget(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		cases := []struct {
 			name       string
 			retry      router.Retry
@@ -61,11 +61,11 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 
 			for range c.deliveries - 1 {
 				a.tick()
-				_, err := a.store.(operator).Reschedule(t.Context(), c.name, c.name, time.Now())
+				_, err := a.store.Reschedule(t.Context(), c.name, c.name, time.Now())
 				require.NoError(t, err)
 
 				a.await("the retry", func() bool {
-					found, err := a.store.(operator).Find(t.Context(), inbox.Lookup{Consumer: c.name, MessageID: c.name})
+					found, err := a.store.Find(t.Context(), inbox.Lookup{Consumer: c.name, MessageID: c.name})
 					require.NoError(t, err)
 					return found[0].State == inbox.StateDead || (found[0].State == inbox.StateWaiting && time.Until(found[0].At) > time.Minute)
 				})
@@ -82,7 +82,7 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 }
 
 func TestB6_RetryAfterLastsAsLongAsTheSchedule(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.handler = func(*message.Message) error { return backoff.RetryAfter(5) }
 		a.start().send(msg("broker"))
 		a.accept(msg("accepted"))
@@ -107,7 +107,7 @@ func (fullStore) Bury(context.Context, inbox.Dead, delivery.Details) error { ret
 func TestB6_UnstorableMessageIsCountedAndBacksOff(t *testing.T) {
 	for name, permanent := range map[string]bool{"Postpone": false, "Bury": true} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.cfg.Inbox = inboxtest.WithProtocol(a.store, fullStore{storeapi.InboxOf(a.store)})
 				a.cfg.Retry.Permanent = func(error) bool { return permanent }
 				var runs atomic.Int32

@@ -19,7 +19,7 @@ import (
 func onChangedIDs(t *testing.T, test func(t *testing.T, a *app, h *hook, m *message.Message)) {
 	for name, uuid := range map[string]string{"delivered ID": "a", "no delivered ID": ""} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				h := a.addHook()
 				a.sub.IdempotencyKey = nil
 
@@ -103,7 +103,7 @@ func TestB14_CompensatedReplayDoesNotReplaceAnotherMessage(t *testing.T) {
 
 // The message has failed in a middleware, so it is stored under its UUID, which MessageID then replaces.
 func TestB14_DuplicateIsSkippedAfterMessageIDHasChanged(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.sub.IdempotencyKey = nil
 		m := withPayload("a", "p", "event", "e")

@@ -55,7 +55,7 @@ func (a *app) replayWithMessageID(id func(*message.Message) string) *broker {
 }
 
 func TestB12_MiddlewareThatChangesAnIDSeesNoSuccess(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		rename := func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
@@ -78,7 +78,7 @@ func TestB12_MiddlewareThatChangesAnIDSeesNoSuccess(t *testing.T) {
 }
 
 func TestB12_MessagesThatOnlyAMiddlewareTellsApartAreBothDead(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.start(qualifyID).send(withPayload("1", "north"), withPayload("1", "south"), withPayload("1", "north"))
 		require.Len(t, a.dead(), 2)
 		require.Empty(t, a.effects.all())
@@ -90,7 +90,7 @@ func TestB12_MessagesThatOnlyAMiddlewareTellsApartAreBothDead(t *testing.T) {
 
 // The first message's new ID is the ID with which the second one arrives.
 func TestB11_RowWithAChangedIDIsNotReplacedAfterARestart(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.start(idFromHeader).send(withPayload("7", "first", "event", "8"))
 		a.stop()
 
@@ -105,7 +105,7 @@ func TestB11_RowWithAChangedIDIsNotReplacedAfterARestart(t *testing.T) {
 }
 
 func TestB11_EmptyDeliveredID(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.start(idFromHeader).send(withPayload("", "p", "event", "a"))
 		require.Len(t, a.dead(), 1)
 		require.Empty(t, a.effects.all())
@@ -117,7 +117,7 @@ func TestB11_EmptyDeliveredID(t *testing.T) {
 }
 
 func TestB7_ReplayOfAMessageThatAMiddlewareHasSplit(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		bundle := withPayload("bundle", "a b")
 		a.start(splitInMiddleware).send(bundle, bundle)
 		require.Len(t, a.dead(), 1)
@@ -139,7 +139,7 @@ func TestB7_ReplayOfAMessageThatAMiddlewareHasSplit(t *testing.T) {
 
 // The first part has the message's own ID and commits, so that ID is processed although the second part has not run.
 func TestB12_ProcessedPartDoesNotHideARejectedPart(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 
 		a.start(splitInMiddleware).send(withPayload("a", "a b"))

@@ -27,7 +27,7 @@ import (
 )
 
 // A message is compensated if its dead hook has committed and its dead letter still exists. The table of scenarios has
-// the rules for such a message. These tests add the memory store, plain routers, isolation levels and renames.
+// the rules for such a message. These tests add plain routers, isolation levels and renames.
 
 // hookedSetups start the handler with the dead hook in a.cfg.
 var hookedSetups = map[string]func(*app) *broker{
@@ -57,7 +57,7 @@ var hookedSetups = map[string]func(*app) *broker{
 func onHookedSetups(t *testing.T, test func(*testing.T, *app, *broker)) {
 	for name, start := range hookedSetups {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				a.addHook()
 				test(t, a, start(a))
 			})
@@ -100,15 +100,11 @@ func TestB14_DuplicatesOfACompensatedMessageAreSkipped(t *testing.T) {
 	})
 }
 
-type deadReader interface {
-	ReadDead(context.Context, int64) (inboxstore.DeadRow, error)
-}
-
 // deadPayloads returns the payloads of the dead letters. Those of "reused-" rows have the prefix "reused: ".
 func (a *app) deadPayloads() []string {
 	var payloads []string
 	for _, dead := range a.dead() {
-		letter, err := a.store.(deadReader).ReadDead(a.t.Context(), dead.Seq)
+		letter, err := a.store.ReadDead(a.t.Context(), dead.Seq)
 		require.NoError(a.t, err)
 
 		m := letter.Envelope.Message
@@ -183,7 +179,7 @@ func TestB14_DuplicateOfAnEditedCompensatedMessageIsSkipped(t *testing.T) {
 }
 
 func TestB14_SkippedDuplicatesThatOpenABreakerRefundNoOtherMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.disableRetries()
 
@@ -212,7 +208,7 @@ func TestB14_SkippedDuplicatesThatOpenABreakerRefundNoOtherMessage(t *testing.T)
 }
 
 func TestB14_ExactCopyOfACompensatedMessageReachesNoMiddleware(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.addHook()
 		var calls atomic.Int32
 		b := a.start(before(func(*message.Message) error {
@@ -229,7 +225,7 @@ func TestB14_ExactCopyOfACompensatedMessageReachesNoMiddleware(t *testing.T) {
 }
 
 func TestB14_CallWithoutTheContextInAGoroutineRunsNoHook(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.disableRetries()
 		a.handler = func(*message.Message) error {
@@ -248,7 +244,7 @@ func TestB14_CallWithoutTheContextInAGoroutineRunsNoHook(t *testing.T) {
 func TestB14_FailedCopyDoesNotReplaceACompensatedMessage(t *testing.T) {
 	for name, failure := range map[string]error{"retried": errDown, "permanent": middleware.Permanent(errDown)} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				a.addHook()
 				b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(m *message.Message) ([]*message.Message, error) {
@@ -344,7 +340,7 @@ func TestB14_CompensatedMessageOfTheFormerNameIsSkipped(t *testing.T) {
 }
 
 func TestB14_ResendOfADeadMessageKeepsItsPlaceInAnAcceptCall(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.decline(a.start(), msg("b")) // without a hook
 		a.stop()
 
@@ -367,7 +363,7 @@ func TestB14_ResendOfADeadMessageKeepsItsPlaceInAnAcceptCall(t *testing.T) {
 }
 
 func TestB14_BystanderOfACrashRunsNoHook(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.cfg.Retry = router.Retry{CountBeforeStart: true, MaxAttempts: 2, Pauses: []time.Duration{pause}}
 		for range 2 { // the counts that two crashes have left

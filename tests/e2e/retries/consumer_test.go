@@ -49,7 +49,7 @@ func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
 func TestB7_B12_ReplayReachesTheInboxSubscriber(t *testing.T) {
 	for handler, service := range map[string]string{"renamed": "", "billing": "shop"} {
 		t.Run(handler, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.cfg.Service = service
 				a.disableRetries()
 				a.startOnInbox(handler)
@@ -62,7 +62,7 @@ func TestB7_B12_ReplayReachesTheInboxSubscriber(t *testing.T) {
 }
 
 func TestA1_B12_SharedRetryKeepsItsConsumer(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		b := a.startPlain("orders", "orders",
 			middleware.Attempts(a.store, middleware.AttemptsConfig{Retry: func(*message.Message) middleware.RetryPolicy { return aside }}),
 			middleware.Shared(a.store.UnitOfWork(), a.store, middleware.SharedConfig{}))
@@ -128,7 +128,7 @@ func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
 }
 
 func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		r := a.newRouter()
 		b := newBroker(t)
 		r.AddNoPublisherHandler("billing", "orders", b, a.handler)

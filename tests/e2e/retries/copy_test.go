@@ -48,7 +48,7 @@ func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {
 		"paused again": func(a *app, _ *broker) (*broker, func()) { return pausing(a) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				topic := &heldTopic{release: make(chan struct{})}
 				queue := &watchedQueue{Inbox: storeapi.InboxOf(a.store)}
 				a.cfg.Inbox = inboxtest.WithProtocol(a.store, queue)
@@ -76,7 +76,7 @@ func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {
 }
 
 func TestB6_FailedCopyCorrectsTheMetadata(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.handler = func(m *message.Message) error { return a.commit(m, m.Metadata["region"]) }
 		a.fail(a.start(), msg("a", "region", "unknown"), msg("a", "region", "eu"))
 		require.Equal(t, 1, a.attempts("a"))
@@ -87,7 +87,7 @@ func TestB6_FailedCopyCorrectsTheMetadata(t *testing.T) {
 
 // The handler holds its failures, but an earlier deployment has stored the message.
 func TestB6_HeldCopyLeavesTheStoredRetryAlone(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("a"), pause)
 		a.cfg.Retry.Aside = router.Off
 		a.sub.OrderingKey = nil
@@ -99,7 +99,7 @@ func TestB6_HeldCopyLeavesTheStoredRetryAlone(t *testing.T) {
 }
 
 func TestB6_CountBeforeStartIgnoresTheCopyOfAnAcceptedMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		b := a.start()
 		a.down.Store(true)
@@ -112,7 +112,7 @@ func TestB6_CountBeforeStartIgnoresTheCopyOfAnAcceptedMessage(t *testing.T) {
 
 // A copy's crash is not counted, so running its redelivery could crash the process indefinitely.
 func TestB6_CountBeforeStartLeavesARedeliveryToTheStoredRetry(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		runs := a.countRuns()
 		a.fail(a.start(), msg("a"), msg("a", traits.RedeliveredKey, "true"))
@@ -123,7 +123,7 @@ func TestB6_CountBeforeStartLeavesARedeliveryToTheStoredRetry(t *testing.T) {
 }
 
 func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
-	run := func(t *testing.T, a *app) {
+	onEngines(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		started := make(chan struct{}, 2)
 		proceed := make(chan struct{})
@@ -141,10 +141,7 @@ func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
 		second.acked(duplicate)
 		require.Empty(t, a.dead())
 		require.Equal(t, 1, a.attempts("a"))
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "postgres", "mariadb")
+	}, "postgres", "mariadb")
 }
 
 // A nacked message is stored without a failure count.
@@ -159,7 +156,7 @@ func TestB6_CountBeforeStartIgnoresTheCopyOfAnUncountedRetry(t *testing.T) {
 }
 
 func TestB6_CountBeforeStartLetsARedeliveryPassAHungHandler(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		a.sub.Mode = router.Leased
 		a.sub.Lease = time.Second
@@ -184,7 +181,7 @@ func TestB6_CountBeforeStartLetsARedeliveryPassAHungHandler(t *testing.T) {
 
 // The copies of a held message fail together, before any of them has a failure record.
 func TestB6_SimultaneousEarlyFailuresCountOnce(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		details := delivery.Details{MinTotalBackoff: func(int) time.Duration { return time.Hour }}
 		for _, id := range []string{"a", "b", "c"} {
 			var copies sync.WaitGroup
@@ -230,7 +227,7 @@ func TestB11_FailedCopyIsStoredIfItsRowDisappears(t *testing.T) {
 
 // Both copies fail later than the schedule's first delay, and the second copy stores the message.
 func TestB6_CountBeforeStartWithASlowCopyThatFailsFirst(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
 		a.cfg.Retry.Pauses = []time.Duration{time.Second, pause}
 		failAfter := func(d time.Duration) message.HandlerMiddleware {

@@ -29,7 +29,7 @@ func requireResendRuns(t *testing.T, a *app, b *broker) {
 
 func TestB6_ResendRunsIfNothingDeliversItsReplay(t *testing.T) {
 	t.Run("EnableAccepted is off", func(t *testing.T) {
-		onAllStores(t, func(t *testing.T, a *app) {
+		onSQL(t, func(t *testing.T, a *app) {
 			a.cfg.EnableAccepted = router.Off
 			a.cfg.Retry = router.Retry{Tries: 1}
 			a.sub.OrderingKey = nil
@@ -39,7 +39,7 @@ func TestB6_ResendRunsIfNothingDeliversItsReplay(t *testing.T) {
 	})
 
 	t.Run("chain without an inbox subscriber", func(t *testing.T) {
-		onAllStores(t, func(t *testing.T, a *app) {
+		onSQL(t, func(t *testing.T, a *app) {
 			chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}})
 			require.NoError(t, err)
 
@@ -56,7 +56,7 @@ func TestB6_ResendRunsIfNothingDeliversItsReplay(t *testing.T) {
 
 // One replica has scheduled the retry and will deliver it. Its copy reaches a replica with EnableAccepted off.
 func TestB6_CopyOfAScheduledRetryCountsNoAttemptInAnyReplica(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.sub.OrderingKey = nil
 		a.fail(a.start(), ordered("a"))
 

@@ -23,7 +23,7 @@ func TestB14_HookErrorsAreRetriedWithBackoff(t *testing.T) {
 		"timeout":   func(ctx context.Context) error { <-ctx.Done(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				h := &hook{}
 				a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error { _ = h.run(ctx, dead); return fail(ctx) }
 				a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
@@ -70,7 +70,7 @@ func TestB14_GiveUpSkipsTheHook(t *testing.T) {
 		h := a.addHook()
 		h.down.Store(true)
 		a.start().send(withPayload("", "a"))
-		require.Equal(t, 1, a.changeAll(a.sql.GiveUpAll))
+		require.Equal(t, 1, a.changeAll(a.store.GiveUpAll))
 		require.Len(t, a.dead(), 1)
 		require.EqualValues(t, 1, h.calls.Load())
 		a.replay()
@@ -81,7 +81,7 @@ func TestB14_GiveUpSkipsTheHook(t *testing.T) {
 func TestB14_FailedHookWithoutARetryQueueHoldsTheMessage(t *testing.T) {
 	for name, id := range map[string]string{"valid ID": "a", "no ID": ""} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				h := a.addHook()
 				h.down.Store(true)
 				a.disableRetries()
@@ -109,7 +109,7 @@ type discarding struct{ *broker }
 func (discarding) DeadLetters(int) bool { return true }
 
 func TestB14_FailedHookDoesNotNackToADiscardingBroker(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		h.down.Store(true)
 		a.cfg.Retry = router.Retry{Tries: 1}

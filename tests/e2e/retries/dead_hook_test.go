@@ -70,16 +70,8 @@ func (a *app) hookFailures() int {
 }
 
 func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
-		var outbox interface {
-			router.Outbox
-			Publisher(...outboxstore.PublisherConfig) message.Publisher
-		} = outboxstore.NewMemory(a.store.UnitOfWork())
-
-		if a.sql != nil {
-			outbox = outboxstore.New(a.store.UnitOfWork())
-		}
-
+	onSQL(t, func(t *testing.T, a *app) {
+		outbox := outboxstore.New(a.store.UnitOfWork())
 		var published recorder
 		var calls atomic.Int32
 		a.cfg.Outbox = outbox
@@ -123,7 +115,7 @@ func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
 }
 
 func TestB14_HookCommitsOnce(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.failPermanently()
 		first := a.start()
@@ -145,11 +137,8 @@ func TestB14_HookCommitsOnce(t *testing.T) {
 		require.Len(t, a.dead(), 2)
 		require.Equal(t, []string{"a", "accepted"}, h.commits.all())
 
-		find := a.store.(interface {
-			Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
-		}).Find
 		states := func(l inbox.Lookup) (all []inbox.State) {
-			found, err := find(t.Context(), l)
+			found, err := a.store.Find(t.Context(), l)
 			require.NoError(t, err)
 			for _, f := range found {
 				all = append(all, f.State)
@@ -205,7 +194,7 @@ func TestB14_HookSkipsAKeyProcessedUnderTheFormerName(t *testing.T) {
 }
 
 func TestB14_HookSkipsAProcessedMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.disableRetries()
 		a.cfg.Retry.CountBeforeStart = true
@@ -252,7 +241,7 @@ func TestB14_HookRunsOnEveryPath(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				h := a.addHook()
 				h.down.Store(true)
 				a.down.Store(true)
@@ -285,7 +274,7 @@ func TestB14_HookRunsOnlyIfTheOuterMiddlewareIsAPoisonQueue(t *testing.T) {
 		"ignored error": {outer: swallow},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				h := &hook{}
 				chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: noBackoff, OnDead: h.run})
 				require.NoError(t, err)
@@ -336,7 +325,7 @@ func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
 		"":             func(a *app) { a.cfg.Inbox = struct{ router.Inbox }{a.store} },
 		"has no inbox": func(a *app) { a.sub = router.SubscriberConfig{EnableInbox: router.Off} },
 	} {
-		inMemory(t, func(t *testing.T, a *app) {
+		onFakeClock(t, func(t *testing.T, a *app) {
 			a.addHook()
 			a.disableRetries()
 			configure(a)
@@ -349,10 +338,11 @@ func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
 
 func TestB14_MessageIsNotDeadBeforeTheHookCommits(t *testing.T) {
 	for _, accepted := range []bool{false, true} {
-		inMemory(t, func(t *testing.T, a *app) {
-			deadAtCommit := make(chan int, 1)
-			a.cfg.OnDead = func(ctx context.Context, _ inbox.Dead) error {
-				return uow.AfterCommit(ctx, func() { deadAtCommit <- len(a.dead()) })
+		onFakeClock(t, func(t *testing.T, a *app) {
+			deadInHook := make(chan int, 1)
+			a.cfg.OnDead = func(context.Context, inbox.Dead) error {
+				deadInHook <- len(a.dead())
+				return nil
 			}
 			a.failPermanently()
 
@@ -362,7 +352,7 @@ func TestB14_MessageIsNotDeadBeforeTheHookCommits(t *testing.T) {
 				replica.send(msg("a"))
 			}
 
-			require.Zero(t, <-deadAtCommit)
+			require.Zero(t, <-deadInHook)
 			testutil.EventuallyEqual(t, "a dead message", 1, func() int { return len(a.dead()) }, beforeDeadline)
 		})
 	}

@@ -21,7 +21,7 @@ func TestB12_DecoratorsApplyOnce(t *testing.T) {
 		"chain":  func(a *app) *broker { return a.startPlain("orders", "orders", a.chain()...) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.decorators = decoding
 				b := start(a)
 				a.fail(b, withPayload("a", "#retried"))
@@ -36,7 +36,7 @@ func TestB12_DecoratorsApplyOnce(t *testing.T) {
 }
 
 func TestB12_DeadLetterTopicGetsTheUndecodedPayload(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		var letters recorder
 		a.decorators = decoding
 		a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &letters}
@@ -55,7 +55,7 @@ func decodeOrDrop(m *message.Message) []*message.Message {
 }
 
 func TestB12_RetryThatADecoratorDropsIsDead(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, fake.Split(decodeOrDrop))
 		a.fail(a.startPlain("orders", "orders", a.chain()...), withPayload("a", "#order"))
 		a.retry()
@@ -73,7 +73,7 @@ func TestB12_RetryThatADecoratorDropsIsDead(t *testing.T) {
 func TestB12_DecoratorErrorIsNotRestored(t *testing.T) {
 	for _, path := range []string{"retried", "edited"} {
 		t.Run(path, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(func(m *message.Message) {
 					if a.down.Load() {
 						m.Metadata.Set("decode_error", "the schema registry is unavailable")

@@ -12,7 +12,7 @@ import (
 
 // Each delivery reaches a new replica, which does not know the backoff that the previous one began.
 func TestB6_EarlyRedeliveriesDoNotCountAfterTheEndOfPauses(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		redeliver := func() {
 			chain, err := middleware.Chain(middleware.ChainConfig{
 				Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1},

@@ -64,7 +64,7 @@ func (a *app) countRuns() *atomic.Int64 {
 }
 
 func TestB13_FailedMessageBlocksItsTopicOnEveryReplica(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		runs := a.countRuns()
 		a.fail(a.startOrdered(time.Millisecond), msg("a"))
 		a.stop()
@@ -80,7 +80,7 @@ func TestB13_FailedMessageBlocksItsTopicOnEveryReplica(t *testing.T) {
 }
 
 func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		const ackDeadline, backlog = 8 * time.Second, 1000
 		b := a.startOrdered(ackDeadline)
 		began := time.Now()
@@ -104,7 +104,7 @@ func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
 
 func TestB13_BlockedKeyWaitsWithoutHoldingItsTopic(t *testing.T) {
 	for _, aside := range []router.Switch{router.Auto, router.On} {
-		inMemory(t, func(t *testing.T, a *app) {
+		onFakeClock(t, func(t *testing.T, a *app) {
 			a.cfg.Retry.Aside = aside
 			a.sub.OrderingKey = func(*message.Message) string { return "key" }
 			runs := a.countRuns()
@@ -126,10 +126,10 @@ func TestB13_DeadMessageUnblocksItsTopic(t *testing.T) {
 	onSQL(t, func(t *testing.T, a *app) {
 		b := a.startOrdered(time.Millisecond)
 		a.fail(b, msg("a"), msg("b"))
-		rows, err := a.sql.ListWaiting(t.Context(), inboxstore.DeadFilter{})
+		rows, err := a.store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 
-		_, err = a.sql.GiveUp(t.Context(), rows[0].Seq)
+		_, err = a.store.GiveUp(t.Context(), rows[0].Seq)
 		require.NoError(t, err)
 		b.send(msg("c"))
 		require.Equal(t, []string{"b", "c"}, a.finish())
@@ -138,7 +138,7 @@ func TestB13_DeadMessageUnblocksItsTopic(t *testing.T) {
 }
 
 func TestB13_B12_BlockedMessagesThatShareAnIDAreKept(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.fail(a.startOrdered(time.Millisecond), msg("a"))
 		a.stop()
 
@@ -153,7 +153,7 @@ func TestB13_B12_BlockedMessagesThatShareAnIDAreKept(t *testing.T) {
 }
 
 func TestB13_B12_MiddlewareThatChangesOnlySomeIDs(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		b := a.startOrdered(time.Millisecond, before(func(m *message.Message) error {
 			if m.UUID == "1" {
 				m.UUID = m.Metadata["region"]
@@ -178,7 +178,7 @@ func TestB13_B12_MiddlewareThatChangesOnlySomeIDs(t *testing.T) {
 }
 
 func TestB13_UnackedMessageWaitsForAStoredOne(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		b := a.startOrdered(time.Millisecond)
 		paid := msg("paid", "transport", "tenant-1")
 		a.fail(b, msg("created"))
@@ -198,7 +198,7 @@ func TestB13_MessageThatCannotBeStoredInOrderStaysUnacked(t *testing.T) {
 		"Aside is off although it has a key":       ordered("a"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				if m.Metadata["order"] != "" {
 					a.cfg.Retry.Aside = router.Off
 				}
@@ -232,7 +232,7 @@ func TestB6_RestartsSpendNoAttemptsOfAnUnackedMessage(t *testing.T) {
 			require.Equal(t, 1, a.attempts("a"))
 		}
 
-		if a.sql == nil {
+		if a.hasFakeClock {
 			advance(pause)
 			a.startOrdered(time.Millisecond).send(msg("a"))
 			require.Len(t, a.dead(), 1, "a failure after the backoff counts")
@@ -269,7 +269,7 @@ func (e *expiring) Err() error {
 func TestB6_HandlerThatOutlastsTheAckDeadlineFails(t *testing.T) {
 	for _, name := range []string{"retrying", "dead", "dead-letter topic"} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				var deadLetters recorder
 				a.sub.OrderingKey = nil
 
@@ -305,7 +305,7 @@ func TestB6_HandlerThatOutlastsTheAckDeadlineFails(t *testing.T) {
 }
 
 func TestB6_OverdueRedeliveriesSpendNoAttempts(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.sub.OrderingKey = nil
 		a.handler = func(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
 
@@ -322,7 +322,7 @@ func TestB6_OverdueRedeliveriesSpendNoAttempts(t *testing.T) {
 }
 
 func TestB6_AckDeadlineBeforeTheHandlerIsNotCounted(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		gate := make(chan struct{})
 		a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(func(*message.Message) { <-gate }))

@@ -42,7 +42,7 @@ func TestB12_RetryEndsAfterAckDeadlineAndHandleTimeout(t *testing.T) {
 	for name, sub := range map[string]router.SubscriberConfig{"single": {Batch: 1}, "shared": {Batch: 4}, "leased": {Mode: router.Leased}} {
 		for ackDeadline, limit := range map[time.Duration]string{5 * time.Second: "10s", 40 * time.Second: "40s"} {
 			t.Run(name+"/"+limit, func(t *testing.T) {
-				inMemory(t, func(t *testing.T, a *app) {
+				onFakeClock(t, func(t *testing.T, a *app) {
 					a.handler = a.hang
 					a.sub = sub
 					a.cfg.Accepted.HandleTimeout = 10 * time.Second
@@ -78,7 +78,7 @@ func TestB12_RetryLimitIsStored(t *testing.T) {
 
 // Kafka and Redis have an ack deadline, but do not cancel a delivery.
 func TestB12_RetryWithoutLimitIsOnlyLogged(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.handler = a.slowJob
 		a.sub.Mode = router.Leased
 		a.cfg.Accepted.HandleTimeout = 10 * time.Second
@@ -91,7 +91,7 @@ func TestB12_RetryWithoutLimitIsOnlyLogged(t *testing.T) {
 }
 
 func TestE11_WaitingMessageIsNotLoggedAsHung(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.sub.Mode = router.Leased
 		a.sub.Transport.InFlight = 1
 		a.cfg.Accepted.HandleTimeout = 10 * time.Second
@@ -201,7 +201,7 @@ func TestA20_InterruptedMessageGoesBehindOtherKeys(t *testing.T) {
 	for _, kind := range []string{"accepted", "retry"} {
 		for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 			t.Run(fmt.Sprint(kind, "/", mode), func(t *testing.T) {
-				onAllStores(t, func(t *testing.T, a *app) {
+				onSQL(t, func(t *testing.T, a *app) {
 					for _, id := range []string{"a1", "a2", "b1", "c1"} {
 						a.storeAs(kind, msg(id, "order", strings.Trim(id, "12c")))
 					}

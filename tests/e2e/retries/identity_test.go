@@ -23,7 +23,7 @@ func split(m *message.Message) (parts []*message.Message) {
 }
 
 func TestB12_PartsFromADecoratorAreRetriedSeparately(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, fake.Split(split))
 		a.fail(a.start(), withPayload("bundle", "a b c"))
 		require.EqualValues(t, 3, a.stored().Waiting)
@@ -33,7 +33,7 @@ func TestB12_PartsFromADecoratorAreRetriedSeparately(t *testing.T) {
 }
 
 func TestB12_ChainKeepsIDsThatReadADecoratorsContext(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(setRegion))
 
 		cfg := middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: aside}
@@ -55,7 +55,7 @@ func TestB12_ChainKeepsIDsThatReadADecoratorsContext(t *testing.T) {
 func TestB12_RedeliveryReleasesTheOrderingKey(t *testing.T) {
 	for _, path := range []string{"rejected", "failed"} {
 		t.Run(path, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				b := a.start(before(func(m *message.Message) error {
 					if path == "rejected" {
 						return a.failIfDown(m)
@@ -74,7 +74,7 @@ func TestB12_RedeliveryReleasesTheOrderingKey(t *testing.T) {
 }
 
 func TestB12_RedeliveryRetiresOnlyItsOwnRow(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.sub.MessageID = qualifiedID
 		b := a.start(before(a.failIfDown))
 		south := withPayload("1", "south", "order", "o1")
@@ -89,7 +89,7 @@ func TestB12_RedeliveryRetiresOnlyItsOwnRow(t *testing.T) {
 }
 
 func TestB12_ReplayUsesACorrectedKeyFunction(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.fail(a.start(), keyed("a"), keyed("b"))
 		a.stop()
@@ -101,7 +101,7 @@ func TestB12_ReplayUsesACorrectedKeyFunction(t *testing.T) {
 }
 
 func TestA1_ExplicitConsumersEachHandleAnAcceptedMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.handler = func(m *message.Message) (all error) {
 			for _, name := range []string{"audit", "mail"} {
 				once := middleware.Inbox(a.store, middleware.InboxConfig{Consumer: func(*message.Message) string { return name }})
@@ -119,7 +119,7 @@ func TestA1_ExplicitConsumersEachHandleAnAcceptedMessage(t *testing.T) {
 }
 
 func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		type prefixKey struct{}
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			prefix, _ := m.Context().Value(prefixKey{}).(string)
@@ -143,7 +143,7 @@ func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
 func TestB12_StoredMessagesWithOneUUIDStayApart(t *testing.T) {
 	for name, order := range map[string]string{"blocked": "o1", "rejected": ""} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.sub.MessageID = func(m *message.Message) string { return m.Metadata["tenant"] + "/" + m.UUID }
 				b := a.start(before(a.failIfDown))
 				north := msg("1", "order", order, "tenant", "north")
@@ -162,7 +162,7 @@ func TestB12_StoredMessagesWithOneUUIDStayApart(t *testing.T) {
 }
 
 func TestA2_B7_ReplayUsesAKeyThatWasMissing(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.fail(a.start(), msg("a", "payment", "1"))
 		a.stop()

@@ -129,13 +129,13 @@ func interleave(a *app, state, first, second string, at int) bool {
 	t, ctx := a.t, a.t.Context()
 	require.NoError(t, a.db.Clear())
 	a.postpone("orders", ordered("head"), pause)
-	require.NoError(t, transition(ctx, a.sql, "block"))
+	require.NoError(t, transition(ctx, a.store, "block"))
 
 	if state == "retrying" || state == "dead after a failure" {
-		require.NoError(t, transition(ctx, a.sql, "postpone"))
+		require.NoError(t, transition(ctx, a.store, "postpone"))
 	}
 	if state == "dead" || state == "dead after a failure" {
-		require.NoError(t, transition(ctx, a.sql, "give up"))
+		require.NoError(t, transition(ctx, a.store, "give up"))
 	}
 
 	var secondErr error
@@ -147,14 +147,14 @@ func interleave(a *app, state, first, second string, at int) bool {
 			return
 		}
 
-		go func() { defer close(done); secondErr = transition(ctx, a.sql, second) }()
+		go func() { defer close(done); secondErr = transition(ctx, a.store, second) }()
 		select {
 		case <-done:
 		case <-time.After(100 * time.Millisecond): // it may wait for a lock of first; the result must hold in either order
 		}
 	}
 
-	firstErr := transition(ctx, inboxstore.New(uow.New(hookedPool{uow.SQL(a.db.DB), hook}, a.sql.UnitOfWork().Dialect())), first)
+	firstErr := transition(ctx, inboxstore.New(uow.New(hookedPool{uow.SQL(a.db.DB), hook}, a.store.UnitOfWork().Dialect())), first)
 	if statements <= at {
 		require.NoError(t, firstErr)
 		return false
@@ -162,7 +162,7 @@ func interleave(a *app, state, first, second string, at int) bool {
 
 	<-done
 	if first == "correct" && firstErr != nil { // the broker redelivers it
-		require.NoError(t, transition(ctx, a.sql, first))
+		require.NoError(t, transition(ctx, a.store, first))
 	}
 
 	// Either transition can lose the race and fail, but the message must remain beside the head of its key.

@@ -12,7 +12,7 @@ import (
 )
 
 func TestA2_B12_RetryKeepsTheTenantOfAMiddleware(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		type tenantKey struct{}
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			tenant, _ := m.Context().Value(tenantKey{}).(string)
@@ -31,7 +31,7 @@ func TestA2_B12_RetryKeepsTheTenantOfAMiddleware(t *testing.T) {
 }
 
 func TestA2_B12_RetryKeepsTheKeyOfADecodedPayload(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", string(m.Payload) }
 		b := a.start(before(func(m *message.Message) error { decode(m); return nil }))
 		a.fail(b, withPayload("a", "#order"))
@@ -42,7 +42,7 @@ func TestA2_B12_RetryKeepsTheKeyOfADecodedPayload(t *testing.T) {
 }
 
 func TestA2_B12_TransportKeySurvivesBlockingAndRetry(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			value, _ := m.Context().Value(transportKey{}).(string)
 			return value, value
@@ -59,7 +59,7 @@ func TestA2_B12_TransportKeySurvivesBlockingAndRetry(t *testing.T) {
 }
 
 func TestA11_B11_UnusableKeyLeavesOneDeadMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		long := msg("a", "key", strings.Repeat("k", inbox.MaxID+1))
 		b := a.start()
 		b.send(long, long)
@@ -72,7 +72,7 @@ func TestA11_B11_UnusableKeyLeavesOneDeadMessage(t *testing.T) {
 }
 
 func TestB11_KeyFunctionCannotChangeTheStoredMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			m.Metadata.Set("parsed", "yes")

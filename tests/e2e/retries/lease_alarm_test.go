@@ -67,7 +67,7 @@ type leaseApp struct {
 }
 
 func newLeaseApp(a *app) *leaseApp {
-	d := a.sql.UnitOfWork().Dialect()
+	d := a.store.UnitOfWork().Dialect()
 	l := &leaseApp{app: a}
 	l.counter = &renewalCounter{Beginner: uow.SQL(a.db.DB)}
 	a.cfg.Inbox = unchecked{inboxstore.New(uow.New(l.counter, d))}
@@ -149,7 +149,7 @@ func TestB4_ProcessedRetryLosesNoLease(t *testing.T) {
 			l.await("the commit", l.held.Load)
 
 			// This store is not the router's, as in another process.
-			kept, _, err := inboxtest.Protocol(l.sql).Behind(t.Context(), delivery.Postponed{Key: inbox.Key{Consumer: mode, MessageID: "m2"}, Topic: "orders", OrderingKey: "o1"})
+			kept, _, err := inboxtest.Protocol(l.store).Behind(t.Context(), delivery.Postponed{Key: inbox.Key{Consumer: mode, MessageID: "m2"}, Topic: "orders", OrderingKey: "o1"})
 			require.NoError(t, err)
 			require.False(t, kept)
 			require.Zero(t, l.stored().Leased)
@@ -176,12 +176,12 @@ func TestB4_NackOfAProcessedRetryLosesNoLease(t *testing.T) {
 
 		m := <-messages
 		key := inbox.Key{Consumer: "billing", MessageID: "m1"}
-		require.NoError(t, a.sql.UnitOfWork().Do(m.Context(), func(ctx context.Context) error {
-			_, err := a.sql.TryBegin(ctx, key)
+		require.NoError(t, a.store.UnitOfWork().Do(m.Context(), func(ctx context.Context) error {
+			_, err := a.store.TryBegin(ctx, key)
 			return err
 		}))
 
-		require.NoError(t, inboxtest.Protocol(a.sql).Retire(t.Context(), key))
+		require.NoError(t, inboxtest.Protocol(a.store).Retire(t.Context(), key))
 		m.Nack()
 		require.NoError(t, subscriber.Close())
 		require.False(t, a.log.Has("error", "the lease was lost"))

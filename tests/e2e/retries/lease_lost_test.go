@@ -33,7 +33,7 @@ func (a *app) loseLeases(statement string) *atomic.Int32 {
 }
 
 func (a *app) reportsLostLease() bool {
-	failures, err := a.sql.FailureGroups(a.t.Context(), inboxstore.DeadFilter{Error: inbox.ErrLeaseLost.Error()})
+	failures, err := a.store.FailureGroups(a.t.Context(), inboxstore.DeadFilter{Error: inbox.ErrLeaseLost.Error()})
 	require.NoError(a.t, err)
 	return len(failures.Groups) == 1 && failures.Groups[0].Failing == 1
 }

@@ -15,7 +15,7 @@ type serialBroker struct{ *broker }
 func (serialBroker) InFlight() int { return 1 }
 
 func TestB6_WaitingForTheInFlightLimitSpendsNoAttempt(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.sub.Mode = router.Leased
 		a.cfg.Accepted.HandleTimeout = 90 * time.Second

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -17,19 +18,22 @@ var databases = &harness.Pool{PostgresDriver: "pgx", Connections: 4}
 func TestMain(m *testing.M) { databases.Main(m) }
 
 var suite = harness.Suite[*app]{
-	Pool:   databases,
-	Memory: func(t *testing.T) *app { return newApp(t, inboxstore.NewMemory(uow.NewMemory()), time.Second) },
+	Pool: databases,
+	Private: func(t *testing.T) *app {
+		a := newApp(t, inboxstore.New(testdb.New(t).Work), time.Second)
+		a.hasFakeClock = true
+		return a
+	},
 	SQL: func(t *testing.T, db *harness.Database) *app {
 		s := inboxstore.New(uow.New(db.Beginner, db.Dialect))
 		a := newApp(t, s, 200*time.Millisecond)
 		a.db = db
-		a.cfg.Inbox = unchecked{s}
 		return a
 	},
 }
 
 var (
-	inMemory    = suite.InMemory
+	onFakeClock = suite.OnFakeClock
 	onAllStores = suite.OnAllStores
 	onSQL       = suite.OnSQL
 	onEngines   = suite.OnEngines

@@ -9,7 +9,7 @@ import (
 )
 
 func TestB11_AcceptedAndBrokerMessagesShareOneQueue(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		b := a.start()
 		a.failAccepted(ordered("1"))
 		b.send(ordered("2"))
@@ -21,7 +21,7 @@ func TestB11_AcceptedAndBrokerMessagesShareOneQueue(t *testing.T) {
 }
 
 func TestB7_B11_ReplayIsLastInItsOrderingKey(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		b := a.start()
 		a.kill(b, ordered("1"), ordered("2"))
 		a.fail(b, ordered("waiting"))
@@ -38,7 +38,7 @@ func TestB7_B11_GiveUpKeepsTheOrderingKey(t *testing.T) {
 		a.failAccepted(ordered("accepted"))
 		b.send(ordered("blocked"))
 		a.stop() // a running router could handle the blocked message as soon as the first is dead
-		require.Equal(t, 2, a.changeAll(a.sql.GiveUpAll))
+		require.Equal(t, 2, a.changeAll(a.store.GiveUpAll))
 
 		for _, row := range a.dead() {
 			require.Equal(t, "o1", row.Envelope.OrderingKey)
@@ -51,7 +51,7 @@ func TestB7_B11_GiveUpKeepsTheOrderingKey(t *testing.T) {
 }
 
 func TestB11_RedundantRetryDoesNotBlockItsKey(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		b := a.start()
 		a.fail(b, ordered("1"), ordered("2"))
 		a.accept(ordered("3"))

@@ -23,7 +23,7 @@ import (
 
 // unreachable fails a handler's transaction during an outage. Failures can still be recorded, so a wrong verdict shows.
 type unreachable struct {
-	store
+	router.Inbox
 	outage atomic.Bool
 }
 
@@ -31,14 +31,13 @@ func (u *unreachable) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcom
 	if u.outage.Load() {
 		return inbox.InFlight, errors.New("connection refused")
 	}
-	return u.store.TryBegin(ctx, key)
+	return u.Inbox.TryBegin(ctx, key)
 }
 
 // beginOutage makes every failure that counts fatal, and starts an outage.
 func (a *app) beginOutage() (end func()) {
-	u := &unreachable{store: a.store}
+	u := &unreachable{Inbox: a.cfg.Inbox}
 	u.outage.Store(true)
-	a.store = u
 	a.cfg.Inbox = u
 	a.disableRetries()
 	a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
@@ -98,7 +97,7 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 	} {
 		for _, setup := range []string{"dead hook", "dead-letter topic", "counted before the start", "accepted", "chain"} {
 			t.Run(name+"/"+setup, func(t *testing.T) {
-				inMemory(t, func(t *testing.T, a *app) {
+				onFakeClock(t, func(t *testing.T, a *app) {
 					end := a.beginOutage()
 					topic := &recorder{}
 					a.cfg.Retry.CountBeforeStart = setup == "counted before the start"
@@ -111,7 +110,7 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 					var nacks atomic.Int64
 					switch setup {
 					case "chain":
-						chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Application: middlewares(), DeadLetterTopic: "dead", DeadLetterPublisher: topic})
+						chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.cfg.Inbox, Application: middlewares(), DeadLetterTopic: "dead", DeadLetterPublisher: topic})
 						require.NoError(t, err)
 						a.startPlain("orders", "orders", chain...).redeliver(msg("m1"), &nacks)
 					case "accepted":
@@ -121,9 +120,15 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 						a.start(middlewares()...).redeliver(msg("m1"), &nacks)
 					}
 
-					advance(10 * time.Minute)
+					// A breaker's rejections could start to count 10 minutes after the failure that has opened it.
+					length := time.Minute
+					if strings.Contains(name, "breaker") {
+						length = 10 * time.Minute
+					}
+
+					advance(length)
 					end() // a breaker is still open
-					advance(20 * time.Minute)
+					advance(5 * time.Minute)
 
 					assert.Equal(t, []string{"m1"}, a.finish())
 					assert.Empty(t, topic.all())
@@ -135,7 +140,7 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 }
 
 func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		end := a.beginOutage()
 		r := a.newRouter()
 		orders := newBroker(t)
@@ -156,7 +161,7 @@ func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
 
 // After its first successful trial, a half-open breaker still rejects concurrent messages.
 func TestA19_HalfOpenBreakerSpendsNoAttempt(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		end := a.beginOutage()
 		commit := a.handler
 		a.handler = func(m *message.Message) error {
@@ -189,7 +194,7 @@ func TestB6_RejectionCountsAfterAnOutage(t *testing.T) {
 		"open breaker":     {rejection: gobreaker.ErrOpenState, wait: 10 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.sub.IdempotencyKey = nil // a rejected message whose key is empty runs no hook
 				end := a.beginOutage()
 
@@ -211,7 +216,7 @@ func TestB6_RejectionCountsAfterAnOutage(t *testing.T) {
 }
 
 func TestA19_RequeuedPoisonMessageSurvivesADroppedError(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		end := a.beginOutage()
 		a.start(replacing(nil), wm.Timeout(2*time.Second)).redeliver(msg("m1", wm.ReasonForPoisonedKey, "declined"), new(atomic.Int64))
 		advance(time.Minute)
@@ -222,7 +227,7 @@ func TestA19_RequeuedPoisonMessageSurvivesADroppedError(t *testing.T) {
 }
 
 func TestB6_HandlerThatExceedsATimeoutAroundRetryFails(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.beginOutage()()
 		a.handler = func(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
 		a.start(wm.Timeout(2*time.Second), stockRetry()).send(msg("m1"))
@@ -231,7 +236,7 @@ func TestB6_HandlerThatExceedsATimeoutAroundRetryFails(t *testing.T) {
 }
 
 func TestB6_TimeoutBeforeTheLastRetryDoesNotHideAFailure(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.beginOutage()()
 		a.down.Store(true)
 		slow := before(func(*message.Message) error { time.Sleep(900 * time.Millisecond); return nil })
@@ -244,7 +249,7 @@ func TestA20_FilteredPoisonQueueIgnoresAShutdown(t *testing.T) {
 	for name, failure := range map[string]error{"canceled": context.Canceled, "wrapped": fmt.Errorf("call: %w", context.Canceled), "other error": errDown} {
 		for _, retry := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/Retry=", retry), func(t *testing.T) {
-				inMemory(t, func(t *testing.T, a *app) {
+				onFakeClock(t, func(t *testing.T, a *app) {
 					topic := &recorder{}
 					poison, err := wm.PoisonQueueWithFilter(topic, "poison", middleware.ShouldDeadLetter)
 					require.NoError(t, err)

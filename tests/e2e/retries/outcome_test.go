@@ -13,7 +13,7 @@ import (
 )
 
 func TestA5_B12_RejectedAcceptedMessageIsNotHandled(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		var letters recorder
 		a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &letters}
 		b := a.start(before(a.failIfDown))
@@ -26,7 +26,7 @@ func TestA5_B12_RejectedAcceptedMessageIsNotHandled(t *testing.T) {
 }
 
 func TestB12_FilteredAcceptedMessageCanBeSentAgain(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
 				if string(m.Payload) == "filtered" {
@@ -45,7 +45,7 @@ func TestB12_FilteredAcceptedMessageCanBeSentAgain(t *testing.T) {
 }
 
 func TestA4_B6_RejectedDuplicateIsAcknowledged(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		b := a.start(before(a.failIfDown))
 		b.send(msg("a"))
@@ -56,7 +56,7 @@ func TestA4_B6_RejectedDuplicateIsAcknowledged(t *testing.T) {
 }
 
 func TestA4_B10_RejectedOriginalOfAnEditIsAcknowledged(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		b := a.start(before(a.failIfDown))
 		a.fail(b, msg("a"))
@@ -69,7 +69,7 @@ func TestA4_B10_RejectedOriginalOfAnEditIsAcknowledged(t *testing.T) {
 }
 
 func TestB11_FilteredRedeliveryKeepsTheStoredRetry(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		var seen atomic.Bool
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {

@@ -14,7 +14,7 @@ import (
 // startForwarding starts a handler that returns its own message. All handlers share one outbox.
 func (a *app) startForwarding(name, target string, published *recorder) *broker {
 	if a.cfg.Outbox == nil {
-		a.cfg.Outbox = outboxstore.NewMemory(a.store.UnitOfWork())
+		a.cfg.Outbox = outboxstore.New(a.store.UnitOfWork())
 		a.cfg.Publisher = published
 	}
 
@@ -31,7 +31,7 @@ func (a *app) startForwarding(name, target string, published *recorder) *broker 
 func TestA10_B12_RetryKeepsPassThroughOutput(t *testing.T) {
 	for name, target := range map[string]string{"one topic": "audit", "two topics": "archive"} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				var published recorder
 				a.fail(a.startForwarding("placed", "audit", &published), keyed("a"))
 				a.fail(a.startForwarding("paid", target, &published), keyed("b"))
@@ -43,7 +43,7 @@ func TestA10_B12_RetryKeepsPassThroughOutput(t *testing.T) {
 }
 
 func TestA10_AcceptedMessageKeepsPassThroughOutput(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		var published recorder
 		for _, a.consumer = range []string{"placed", "paid"} {
 			a.startForwarding(a.consumer, "audit", &published)

@@ -47,7 +47,7 @@ func (a *app) startStalling(stall time.Duration) *broker {
 func untilCanceled(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
 
 func TestB6_RedeliveryWaitsUntilTheTimeoutIsRecorded(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.handler = untilCanceled
 		runs := a.countRuns()
@@ -64,7 +64,7 @@ func TestB6_RedeliveryWaitsUntilTheTimeoutIsRecorded(t *testing.T) {
 }
 
 func TestB6_ExpiredRedeliveryDoesNotReviveADeadMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.handler = untilCanceled
 		runs := a.countRuns()
@@ -80,7 +80,7 @@ func TestB6_ExpiredRedeliveryDoesNotReviveADeadMessage(t *testing.T) {
 }
 
 func TestB6_StuckDeliveryDoesNotBlockItsRedelivery(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		var stuck atomic.Bool
 		a.handler = func(m *message.Message) error {
 			if stuck.Swap(true) {
@@ -103,7 +103,7 @@ func TestB6_StuckDeliveryDoesNotBlockItsRedelivery(t *testing.T) {
 
 func TestB6_WaitingRedeliveryDoesNotRunAfterTheLastAttempt(t *testing.T) {
 	for _, shutdown := range []bool{false, true} {
-		inMemory(t, func(t *testing.T, a *app) {
+		onFakeClock(t, func(t *testing.T, a *app) {
 			a.disableRetries()
 			a.handler = untilCanceled
 			runs := a.countRuns()
@@ -125,11 +125,13 @@ func TestB6_WaitingRedeliveryDoesNotRunAfterTheLastAttempt(t *testing.T) {
 }
 
 func TestB6_UnrelatedMessagesWithOneUUIDDoNotWait(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
+		a.sub.Mode = router.Leased // transactions would wait for each other
 		a.handler = func(m *message.Message) error {
 			time.Sleep(ackWait - time.Second)
-			return a.commit(m, m.UUID)
+			a.effects.add(m.UUID)
+			return nil
 		}
 
 		a.sub.MessageID = func(m *message.Message) string { return string(m.Payload) + m.Metadata["part"] }

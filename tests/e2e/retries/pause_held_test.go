@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
@@ -40,12 +39,11 @@ func (deadlineBroker) AckDeadline() time.Duration { return 20 * time.Second }
 func TestF1_DeduplicatingMiddlewareLosesNoHeldMessage(t *testing.T) {
 	for _, end := range []string{"resumed", "stored"} {
 		t.Run(end, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				var full, seen atomic.Bool
-				store := a.store.(*inboxstore.Memory)
-				a.cfg.Inbox = inboxtest.WithProtocol(store, fullQueue{Inbox: storeapi.InboxOf(store), full: &full})
+				a.cfg.Inbox = inboxtest.WithProtocol(a.store, fullQueue{Inbox: storeapi.InboxOf(a.store), full: &full})
 				a.sub.OrderingKey = nil
-				_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
+				_, err := a.store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 				require.NoError(t, err)
 
 				r := a.newRouter()
@@ -76,7 +74,7 @@ func TestF1_DeduplicatingMiddlewareLosesNoHeldMessage(t *testing.T) {
 					require.EqualValues(t, 1, a.stored().Waiting)
 				}
 
-				_, err = store.Resume(t.Context(), "billing")
+				_, err = a.store.Resume(t.Context(), "billing")
 				require.NoError(t, err)
 				require.True(t, b.acked(held))
 

@@ -61,7 +61,7 @@ func rejectAround(provide func(*message.Message)) message.HandlerMiddleware {
 func TestB14_HookNeedsTheKeyThatAMiddlewareProvides(t *testing.T) {
 	for name, source := range keyProviders {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				h := a.addHook()
 				a.sub.IdempotencyKey = source.key
 				a.start(rejectAround(source.provide)).send(msg("processed", "key", "k1"))
@@ -93,7 +93,7 @@ func TestB14_KeyThatNeedsNoMiddlewareKeepsTheHook(t *testing.T) {
 		"key in a message": func(m *message.Message) (string, string) { return "", m.Metadata["key"] },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				h := a.addHook()
 				a.sub.IdempotencyKey = key
 
@@ -124,7 +124,7 @@ func providing(provide func(*message.Message)) message.HandlerMiddleware {
 
 func TestB14_HookNeedsTheTenantThatAMiddlewareProvides(t *testing.T) {
 	t.Run("an earlier middleware has provided the key", func(t *testing.T) {
-		onAllStores(t, func(t *testing.T, a *app) {
+		onSQL(t, func(t *testing.T, a *app) {
 			h := a.addHook()
 			a.sub.IdempotencyKey = decryptedKeyWithTenant
 
@@ -140,7 +140,7 @@ func TestB14_HookNeedsTheTenantThatAMiddlewareProvides(t *testing.T) {
 	})
 
 	t.Run("first message of a new process", func(t *testing.T) {
-		onAllStores(t, func(t *testing.T, a *app) {
+		onSQL(t, func(t *testing.T, a *app) {
 			h := a.addHook()
 			a.sub.IdempotencyKey = decryptedKeyWithTenant
 			a.start(rejectAround(provideTenant)).send(msg("processed", "decrypted", "k1", "token", "acme"))
@@ -154,7 +154,7 @@ func TestB14_HookNeedsTheTenantThatAMiddlewareProvides(t *testing.T) {
 	})
 
 	t.Run("the original has run the hook", func(t *testing.T) {
-		onAllStores(t, func(t *testing.T, a *app) {
+		onSQL(t, func(t *testing.T, a *app) {
 			h := a.addHook()
 			a.sub.IdempotencyKey = decryptedKeyWithTenant
 			a.declined.Store(true)
@@ -169,7 +169,7 @@ func TestB14_HookNeedsTheTenantThatAMiddlewareProvides(t *testing.T) {
 }
 
 func TestB14_ConsumerWithoutTenantsKeepsTheHook(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.sub.IdempotencyKey = decryptedKeyWithTenant
 		a.start(rejectAround(provideTenant)).send(msg("processed", "decrypted", "k1"))

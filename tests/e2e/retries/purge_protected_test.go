@@ -15,7 +15,7 @@ import (
 // expireSingly makes all inbox rows two hours older, and purges them one at a time.
 func (a *app) expireSingly() {
 	a.t.Helper()
-	work := a.sql.UnitOfWork()
+	work := a.store.UnitOfWork()
 	age := "7200000000"
 	if work.Dialect().Name == dialect.Postgres.Name {
 		age = "interval '2 hours'"
@@ -30,7 +30,7 @@ func (a *app) expireSingly() {
 	}))
 
 	testutil.EventuallyEqual(a.t, "the end of the purge", 0, func() int64 {
-		n, err := a.sql.Purge(a.t.Context(), inboxstore.Retention{Processed: time.Hour}, 1)
+		n, err := a.store.Purge(a.t.Context(), inboxstore.Retention{Processed: time.Hour}, 1)
 		require.NoError(a.t, err)
 		return n
 	}, beforeDeadline)
@@ -65,7 +65,7 @@ func TestB7_B14_PurgeInBatchesKeepsTheInboxRowsOfStoredCopies(t *testing.T) {
 		dead := a.dead()
 		require.Len(t, dead, 2)
 
-		_, err := a.sql.DiscardDead(t.Context(), dead[0].Seq)
+		_, err := a.store.DiscardDead(t.Context(), dead[0].Seq)
 		require.NoError(t, err)
 		a.expireSingly()
 		b.send(charge("dead", "3"))

@@ -68,7 +68,7 @@ func (a *app) redundantRetry(id string) *message.Message {
 }
 
 func TestB7_ClaimedRetryDoesNotRunAfterPurge(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		retry := a.redundantRetry("a")
 		a.purge()
 		require.Equal(t, inbox.InFlight, a.begin(retry.Context(), "a"))
@@ -84,7 +84,7 @@ func TestB7_ClaimedRetryDoesNotRunAfterPurge(t *testing.T) {
 }
 
 func TestB4_OnlyTheLatestLeaseStartsARetry(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		retries := a.retriesOf("a")
 		first := a.receive(retries)
 		first.Nack()
@@ -95,7 +95,7 @@ func TestB4_OnlyTheLatestLeaseStartsARetry(t *testing.T) {
 }
 
 func TestB7_ClaimedRetriesDoNotRunInABatchAfterPurge(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		retries := []*message.Message{a.redundantRetry("a"), a.redundantRetry("b"), a.claimRetry("unhandled")}
 		a.purge()
 
@@ -151,7 +151,7 @@ func TestB7_PurgeAfterTheSnapshotOfARetry(t *testing.T) {
 
 // An early ack also deletes the row of a retry, but that message is not handled yet.
 func TestB7_AcknowledgedRetryCanStillBegin(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		retry := a.claimRetry("a")
 		retry.Ack()
 		a.drain()

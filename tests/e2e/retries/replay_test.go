@@ -36,7 +36,7 @@ func describe(m *message.Message) string {
 const binary = "\x00\x00\x01\xff"
 
 func TestB7_PurgeKeepsTheKeysOfDeadAndWaitingMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		b := a.start()
 		a.kill(b, keyed("dead"))
 		a.fail(b, msg("waiting", "key", "k2"))
@@ -51,7 +51,7 @@ func TestB7_PurgeKeepsTheKeysOfDeadAndWaitingMessages(t *testing.T) {
 }
 
 func TestB6_B11_ReplayKeepsEveryByte(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.sub.MessageID = func(m *message.Message) string { return "id-" + m.UUID }
 		a.handler = func(m *message.Message) error { return a.commit(m, describe(m)) }
@@ -66,7 +66,7 @@ func TestB6_B11_ReplayKeepsEveryByte(t *testing.T) {
 }
 
 func TestB7_B10_EditRecomputesTheIdempotencyKey(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		b := a.start()
 		a.fail(b, msg("key added"), keyed("key removed"))
@@ -78,7 +78,7 @@ func TestB7_B10_EditRecomputesTheIdempotencyKey(t *testing.T) {
 }
 
 func TestB10_B11_EditKeepsBinaryMetadata(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.handler = func(m *message.Message) error { return a.commit(m, describe(m)) }
 		a.fail(a.start(), msg("a", "schema", binary, "obsolete", "x"), msg("b", "schema", binary))
@@ -91,7 +91,7 @@ func TestB10_B11_EditKeepsBinaryMetadata(t *testing.T) {
 }
 
 func TestA17_B11_DeadMessageLeavesNoRetry(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		b := a.start()
 		a.kill(b, keyed("a"))
 		b.send(keyed("b"))
@@ -101,7 +101,7 @@ func TestA17_B11_DeadMessageLeavesNoRetry(t *testing.T) {
 }
 
 func TestB7_DocumentedReplayLoopEnds(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		manual, err := os.ReadFile("../../../docs/behavior/dead-letters.md")
 		require.NoError(t, err)
 		require.Contains(t, string(manual), "page.Age = time.Since(began)")

@@ -35,7 +35,7 @@ func deposit(m *message.Message) string {
 }
 
 func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		var runs recorder
 		release := make(chan struct{})
 		a.sub.Batch = 10

@@ -59,7 +59,7 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 			limited.rescue(msg(id))
 		}
 
-		if a.sql == nil {
+		if a.hasFakeClock {
 			advance(10 * time.Second)
 		}
 
@@ -73,7 +73,7 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 }
 
 func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		r := a.newRouter()
 		b := newLimitedBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, router.SubscriberConfig{EnableInbox: router.Off}), a.handler)
@@ -85,7 +85,7 @@ func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
 // Watermill subscribes in random order. If the limited broker is first, its rescue must complete.
 func TestA23_FailedStartupFinishesTheRescue(t *testing.T) {
 	for rescued := false; !rescued && !t.Failed(); {
-		inMemory(t, func(t *testing.T, a *app) {
+		onFakeClock(t, func(t *testing.T, a *app) {
 			r := a.newRouter()
 			b := newLimitedBroker(t)
 			done := make(chan error, 1)
@@ -108,7 +108,7 @@ func TestA23_FailedStartupFinishesTheRescue(t *testing.T) {
 }
 
 func TestA23_B12_RescueKeepsMessagesThatShareAnID(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		r := a.newRouter()
 		b := newLimitedBroker(t)
 		r.AddMiddleware(qualifyID)
@@ -149,7 +149,7 @@ func (b lateBroker) Subscribe(ctx context.Context, topic string) (<-chan *messag
 
 // The first handler waits for the checks of the second, whose Subscribe waits for the first handler's ack.
 func TestStartupContinuesAfter30SecondsIfSubscribeWaitsForAnAck(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		r := a.newRouter()
 		first := make(chan *message.Message, 1)
 		began := time.Now()

@@ -13,25 +13,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// withdrawer has the calls that withdraw a stored message.
-type withdrawer interface {
-	Cancel(ctx context.Context, consumer, id string) (inbox.ChangeResult, error)
-	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
-}
-
 func TestA27_ResendOfAWithdrawnMessageIsSkipped(t *testing.T) {
 	for _, how := range []string{"cancel", "erase"} {
 		t.Run(how, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				a.disableKeys()
 				b := a.start()
 				a.fail(b, withPayload("m1", "sent at 1"))
 
 				var err error
-				if store := a.store.(withdrawer); how == "cancel" {
-					_, err = store.Cancel(t.Context(), "billing", "m1")
+				if how == "cancel" {
+					_, err = a.store.Cancel(t.Context(), "billing", "m1")
 				} else {
-					_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "m1"})
+					_, err = a.store.Erase(t.Context(), inbox.Erasure{MessageID: "m1"})
 				}
 				require.NoError(t, err)
 
@@ -52,7 +46,7 @@ func TestA27_ResendOfAWithdrawnMessageIsSkipped(t *testing.T) {
 func TestA27_ResendWithAnEqualKeyGetsNoSecondRow(t *testing.T) {
 	for _, first := range []string{"retrying", "blocked"} {
 		t.Run(first, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				a.cfg.Retry.MaxAttempts = 5
 				h := a.addHook()
 
@@ -84,7 +78,7 @@ func TestA27_ResendWithAnEqualKeyGetsNoSecondRow(t *testing.T) {
 }
 
 func TestB14_ReusedRowNeverRunsTheHook(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.disableKeys()
 		a.disableRetries()
 		h := a.addHook()
@@ -118,7 +112,7 @@ func expired(id string, metadata ...string) *message.Message {
 }
 
 func TestB14_ProvisionalKeyProtectsAProcessedMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.cfg.Retry.MaxAttempts = 2 // the duplicate dies in the retry queue
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			return message.SubscribeTopicFromCtx(m.Context()), m.Metadata["key"]
@@ -145,7 +139,7 @@ func TestB14_RejectedMessagesRunAHookOnlyIfNoMiddlewareSetsTheirTenant(t *testin
 		"no key has passed yet":        {owners: [3]string{"", "a", "b"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, a *app) {
+			onSQL(t, func(t *testing.T, a *app) {
 				a.disableRetries()
 				a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 					owner, _ := m.Context().Value(ownerKey{}).(string)
@@ -163,7 +157,7 @@ func TestB14_RejectedMessagesRunAHookOnlyIfNoMiddlewareSetsTheirTenant(t *testin
 }
 
 func TestB14_RejectedDuplicateLeavesTheHookToAnAcceptedMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		b := a.start(before(func(m *message.Message) error { return middleware.Permanent(authenticate(m)) }))
 		a.failAccepted(keyed("m1"))

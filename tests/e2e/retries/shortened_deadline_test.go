@@ -8,13 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 // watermill-sql resends a nacked message with the ack deadline of its first delivery.
 func TestB6_TimeoutOfAResentMessageDoesNotCount(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 
 		a.handler = func(m *message.Message) error {
@@ -43,20 +42,19 @@ func TestB6_TimeoutOfAResentMessageDoesNotCount(t *testing.T) {
 }
 
 func TestF1_TimeoutAfterAPauseDoesNotCount(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		// a paused message stays unacked
 		a.handler = untilCanceled
 		a.cfg.EnableAccepted = router.Off
 		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 1}
-		store := a.store.(*inboxstore.Memory)
-		_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
+		_, err := a.store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 		require.NoError(t, err)
 
 		runs := a.countRuns()
 		b := a.startStalling(0)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait / 2)
-		_, err = store.Resume(t.Context(), "billing")
+		_, err = a.store.Resume(t.Context(), "billing")
 		require.NoError(t, err)
 
 		advance(ackWait)

@@ -12,7 +12,7 @@ import (
 func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("dead"), pause)
-		require.Equal(t, 1, a.changeAll(a.sql.GiveUpAll))
+		require.Equal(t, 1, a.changeAll(a.store.GiveUpAll))
 
 		a.consumer = "shipping"
 		a.postpone("orders", msg("waiting"), pause)

@@ -12,7 +12,7 @@ import (
 
 // The message is stored before a middleware has set its tenant. Its retry then fails in the handler, and is sent to a dead-letter topic.
 func TestF5_DeadLetteredRetryIsErasedByItsTenant(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return m.Metadata["tenant"], "" }
 		a.handler = func(*message.Message) error { return errDown }
 		poison, err := wm.PoisonQueue(&recorder{}, "poison")
@@ -24,7 +24,7 @@ func TestF5_DeadLetteredRetryIsErasedByItsTenant(t *testing.T) {
 		a.drain()
 		require.Len(t, a.dead(), 1)
 
-		erased, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{Tenant: "north"})
+		erased, err := a.store.Erase(t.Context(), inbox.Erasure{Tenant: "north"})
 		require.NoError(t, err)
 		require.Equal(t, 1, erased.Canceled)
 		require.Empty(t, a.dead())

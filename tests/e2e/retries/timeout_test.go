@@ -26,7 +26,7 @@ func (a *app) slowJob(m *message.Message) error {
 }
 
 func TestB12_BrokerRetryHasNoHandleTimeout(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.handler = a.slowJob
 		a.sub.Mode = router.Leased
 		a.cfg.Accepted.HandleTimeout = 10 * time.Second
@@ -39,7 +39,7 @@ func TestB12_BrokerRetryHasNoHandleTimeout(t *testing.T) {
 func TestB6_HandleTimeoutIsCounted(t *testing.T) {
 	for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 		t.Run(mode.String(), func(t *testing.T) {
-			inMemory(t, func(t *testing.T, a *app) {
+			onFakeClock(t, func(t *testing.T, a *app) {
 				a.handler = a.slowJob
 				a.sub.Mode = mode
 				a.cfg.Accepted.HandleTimeout = 10 * time.Second

@@ -19,7 +19,7 @@ func (a *app) commitWithTopic(m *message.Message) error {
 }
 
 func TestB12_RetryAndReplayWaitForAHandlerOfTheirTopic(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.handler = a.commitWithTopic
 		b := a.startPlain("orders", "orders", a.chain()...)
 		a.fail(b, msg("retried"))
@@ -38,7 +38,7 @@ func TestB12_RetryAndReplayWaitForAHandlerOfTheirTopic(t *testing.T) {
 }
 
 func TestB12_ChainRetriesOnlyItsOwnTopic(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.handler = a.commitWithTopic
 		a.fail(a.startPlain("orders", "refunds", a.chain()...), msg("a"))
 		a.retry()
@@ -50,7 +50,7 @@ func TestB12_ChainRetriesOnlyItsOwnTopic(t *testing.T) {
 }
 
 func TestB12_HandlerThatChangesTopicLeavesItsRetries(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		r := a.newRouter()
 		b := newBroker(t)
 		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
@@ -75,7 +75,7 @@ func prefixTopics(s message.Subscriber) (message.Subscriber, error) {
 }
 
 func TestB12_DecoratorThatRenamesTheTopicKeepsRetries(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, prefixTopics)
 		r := a.newRouter()
 		b := newBroker(t)

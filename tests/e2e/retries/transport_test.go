@@ -55,7 +55,7 @@ func TestA2_B12_KeysFromTheTransportSurviveStorage(t *testing.T) {
 		for _, part := range source.parts {
 			for _, path := range []string{"retried", "failed twice", "blocked", "rejected", "replayed", "edited"} {
 				t.Run(name+"/"+part+"/"+path, func(t *testing.T) {
-					inMemory(t, func(t *testing.T, a *app) { checkKeySource(a, source, part, path) })
+					onFakeClock(t, func(t *testing.T, a *app) { checkKeySource(a, source, part, path) })
 				})
 			}
 		}
@@ -121,7 +121,7 @@ func checkKeySource(a *app, source keySource, part, path string) {
 }
 
 func TestB12_OffsetIDSurvivesARandomUUID(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.sub.MessageID = prefixedOffset
 		b := a.start(before(func(m *message.Message) error { m.UUID = watermill.NewUUID(); return nil }))
 		a.fail(b, withPayload("", "a", "transport", "1"), withPayload("", "b", "transport", "2"))
@@ -131,7 +131,7 @@ func TestB12_OffsetIDSurvivesARandomUUID(t *testing.T) {
 }
 
 func TestB12_RetryKeepsMetadataThatADecoratorTookFromTheTransport(t *testing.T) {
-	onAllStores(t, func(t *testing.T, a *app) {
+	onSQL(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, saveOffset)
 		a.handler = func(m *message.Message) error { return a.commit(m, m.Metadata["offset"]) }
 		a.fail(a.start(), msg("a", "transport", binary))
@@ -141,7 +141,7 @@ func TestB12_RetryKeepsMetadataThatADecoratorTookFromTheTransport(t *testing.T) 
 }
 
 func TestB10_B12_EditRecomputesAKeyThatReadsTheRoutersContext(t *testing.T) {
-	inMemory(t, func(t *testing.T, a *app) {
+	onFakeClock(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(setRegion))
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
