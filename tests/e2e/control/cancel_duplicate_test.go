@@ -25,7 +25,7 @@ func (f inboxFixture) acceptDuplicate(id string) (duplicate string) {
 }
 
 func TestA2_F3_CancelCoversAnAcceptedDuplicate(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
 		duplicate := f.acceptDuplicate("first")

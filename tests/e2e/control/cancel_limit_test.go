@@ -19,17 +19,24 @@ type limitedBroker struct{ *pauseBroker }
 func (limitedBroker) InFlight() int { return 1 }
 
 func TestF3_CancelAtTheInFlightLimitIsNoFailure(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		broker := newPauseBroker(1)
 		log := watermill.NewCaptureLogger()
 		r, err := router.New(router.Config{Inbox: s.inbox}, log)
 		require.NoError(t, err)
 
+		// The limit includes the middlewares. A handler would block the test's writes with its transaction.
+		r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				time.Sleep(5 * time.Second)
+				return next(msg)
+			}
+		})
+
 		var started startLog
 		r.AddConsumerHandler(f.consumer, "orders", limitedBroker{broker}, func(msg *message.Message) error {
 			started.add(msg.UUID)
-			time.Sleep(5 * time.Second)
 			return nil
 		})
 

@@ -85,12 +85,7 @@ func cancelInHandlers(t *testing.T, s stores) {
 }
 
 func TestF3_CancelInHandlers(t *testing.T) {
-	t.Run("memory", func(t *testing.T) { // a fake clock cannot advance while Watermill's Close holds its mutex
-		t.Parallel()
-		work := uow.NewMemory()
-		cancelInHandlers(t, stores{work: work, inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work)})
-	})
-	onEngines(t, cancelInHandlers, "postgres", "mariadb")
+	onSQL(t, cancelInHandlers)
 }
 
 func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {

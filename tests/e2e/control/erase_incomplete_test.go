@@ -29,7 +29,7 @@ func (f inboxFixture) buryUnattributed(id string) {
 }
 
 func TestF5_ErasureWithAnUnknownTenantIsIncomplete(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.buryUnattributed("unknown")
 		f.accept("reminder", "", time.Hour)
@@ -84,7 +84,7 @@ func TestF5_UnknownTenantDoesNotRollBackAnErasure(t *testing.T) {
 
 	for name, call := range callers {
 		t.Run(name, func(t *testing.T) {
-			cancelOnStores(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				f := newInboxFixture(t, s)
 				f.buryUnattributed("unknown")
 				f.accept("reminder", "", time.Hour)
@@ -116,7 +116,7 @@ func TestF5_ConsumerWithoutTenantsLeavesAnErasureComplete(t *testing.T) {
 
 	for name, consumer := range consumers {
 		t.Run(name, func(t *testing.T) {
-			cancelOnStores(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				f := newInboxFixture(t, s)
 				r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 				require.NoError(t, err)

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // Another transaction locks a message that is newer than the handler's snapshot. Its ID is lower or
@@ -51,44 +51,52 @@ func TestF5_ErasureReportsALockedMessageOutsideItsSnapshot(t *testing.T) {
 func TestF5_ErasureAfterARescheduleExcludesARedelivery(t *testing.T) {
 	for name, first := range map[string]bool{"redelivery first": true, "erasure first": false} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onEngines(t, func(t *testing.T, s stores) {
 				f := newInboxFixture(t, s)
+				eraser := inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
+				running := make(chan struct{})
 				release := make(chan struct{})
 				outcome := make(chan inbox.Outcome, 1)
 				f.postpone("order", "")
 
 				redeliver := func() {
-					go func() {
-						result, _ := f.deliver(t.Context(), f.key("order"), func(context.Context) error {
-							<-release
-							return errors.New("planned failure")
-						})
-						outcome <- result
-					}()
-					synctest.Wait()
+					result, _ := f.deliver(t.Context(), f.key("order"), func(context.Context) error {
+						close(running)
+						<-release
+						return errors.New("planned failure")
+					})
+					outcome <- result
 				}
 
 				err := s.work.Do(t.Context(), func(ctx context.Context) error {
 					f.reschedule(ctx, "order", time.Now().Add(time.Hour), true, inbox.StateWaiting)
 					if first {
-						redeliver()
-					} else {
-						defer redeliver()
+						go redeliver()
+						testutil.Receive(t, "the redelivery's handler", running)
 					}
-					_, err := f.store.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
-					return err
+
+					if _, err := eraser.Erase(ctx, inbox.Erasure{Tenant: f.tenant}); err != nil {
+						return err
+					}
+
+					go redeliver()
+					testutil.EventuallyEqual(t, "the redelivery's wait for a lock", 1, func() int {
+						return f.count("pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
+					})
+					return nil
 				})
 
 				close(release)
 				if first {
 					require.ErrorIs(t, err, inbox.ErrInFlight)
+					require.Equal(t, inbox.Fresh, <-outcome)
 					return
 				}
 
 				require.NoError(t, err)
 				require.Equal(t, inbox.Duplicate, <-outcome)
 				require.True(t, f.finding("order", inbox.StateCanceled).Erased)
-			})
+			}, "postgres")
 		})
 	}
 }

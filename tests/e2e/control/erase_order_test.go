@@ -37,11 +37,9 @@ func eraseWhileLocked(t *testing.T, s stores, lock func(context.Context), erase 
 // Canceling the first message of a key unblocks the next, which could start before the erasure reaches it.
 // SQLite's only writer cannot lock a message during an erasure.
 func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
-	run := func(t *testing.T, s stores) {
+	onEngines(t, func(t *testing.T, s stores) {
 		const later, page = 10, 3000
-		if s.db != nil {
-			s.inbox = inboxstore.New(s.work, inboxstore.LockWait(time.Minute))
-		}
+		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(time.Minute))
 
 		f := newInboxFixture(t, s)
 		f.accept("first", "account", time.Hour)
@@ -52,7 +50,7 @@ func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 		var envelopes []inboxstore.Envelope
 		for i := range later {
 			envelopes = append(envelopes, f.envelope(strconv.Itoa(i), "account", time.Time{}))
-			for j := 0; s.db != nil && i == later/2 && j < page; j++ { // the key continues on another page of the scan
+			for j := 0; i == later/2 && j < page; j++ { // the key continues on another page of the scan
 				envelopes = append(envelopes, other.envelope("other "+strconv.Itoa(j), "", time.Time{}))
 			}
 		}
@@ -75,10 +73,7 @@ func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 		})
 
 		f.finding("first", inbox.StateCanceled)
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "postgres", "mariadb")
+	}, "postgres", "mariadb")
 }
 
 func TestF5_OutboxErasureCancelsLaterMessagesFirst(t *testing.T) {
@@ -108,7 +103,7 @@ func TestF5_OutboxErasureCancelsLaterMessagesFirst(t *testing.T) {
 }
 
 func TestF3_F5_ErasureFollowsAChangeInItsTransaction(t *testing.T) {
-	run := func(t *testing.T, s stores) {
+	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.accept("canceled", "", time.Hour)
 		f.accept("rescheduled", "", time.Hour)
@@ -124,8 +119,5 @@ func TestF3_F5_ErasureFollowsAChangeInItsTransaction(t *testing.T) {
 
 		assert.True(t, f.finding("canceled", inbox.StateCanceled).Erased)
 		assert.True(t, f.finding("rescheduled", inbox.StateCanceled).Erased)
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "sqlite")
+	}, "sqlite")
 }

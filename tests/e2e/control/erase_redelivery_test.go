@@ -18,7 +18,7 @@ import (
 
 // A middleware rejects the redelivery before its tenant is known, and the redelivery replaces the dead message.
 func TestF5_RedeliveryKeepsTheTenantOfAMessageWithoutAKey(t *testing.T) {
-	withRealClock(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		broker := make(fake.Subscription)
 

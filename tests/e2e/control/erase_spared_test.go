@@ -1,7 +1,6 @@
 package control_test
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -164,11 +162,4 @@ func TestF5_FinishedOnlyErasesTheHandlersOwnMessage(t *testing.T) {
 			}, "sqlite", "postgres")
 		})
 	}
-}
-
-func TestF5_MemoryRefusesFinishedOnly(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
-		_, err := s.inbox.(*inboxstore.Memory).Erase(t.Context(), inbox.Erasure{Tenant: "acme", FinishedOnly: true})
-		require.ErrorIs(t, err, errors.ErrUnsupported)
-	})
 }

@@ -2,8 +2,6 @@ package control_test
 
 import (
 	"context"
-	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -63,33 +61,4 @@ func TestF5_HandlerDoesNotYieldToItsOwnLocks(t *testing.T) {
 			}, "postgres") // MariaDB waits for the connection's timeout
 		})
 	}
-}
-
-func TestF5_ConcurrentHandlersEraseOneTenantInMemory(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
-		const handlers = 4
-		f := newInboxFixture(t, s)
-		for i := range handlers {
-			f.accept(strconv.Itoa(i), "", 0)
-		}
-
-		var locked sync.WaitGroup
-		locked.Add(handlers)
-
-		results := eraseAfter(f, func(context.Context) {
-			locked.Done()
-			locked.Wait()
-		})
-
-		for range handlers - 1 {
-			require.ErrorIs(t, <-results, inbox.ErrInFlight)
-		}
-
-		require.NoError(t, <-results)
-		f.awaitState("0", inbox.StateHandled)
-
-		for i := 1; i < handlers; i++ {
-			require.True(t, f.finding(strconv.Itoa(i), inbox.StateCanceled).Erased)
-		}
-	})
 }

@@ -1,7 +1,6 @@
 package control_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -18,24 +17,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-type groupingInbox interface {
-	FailureGroups(context.Context, inboxstore.DeadFilter) (inbox.Failures, error)
-	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
-	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
-}
-
-type groupingOutbox interface {
-	AppendOwn(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
-	outboxstore.Source
-	FailureGroups(context.Context, outboxstore.Filter) (inbox.Failures, error)
-	List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
-}
-
 func TestB9_GroupTextsSelectTheirMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		ctx := t.Context()
-		in := s.inbox.(groupingInbox)
-		out := s.outbox.(groupingOutbox)
+		in := s.inbox.(*inboxstore.Store)
+		out := s.outbox.(*outboxstore.Store)
 		for i, text := range []string{
 			"provider answered 402", "provider answered 503", "provider answered 17", "no mailbox ann1@example.com", "no mailbox <Bob@example.org>",
 		} {

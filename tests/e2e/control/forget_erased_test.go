@@ -35,7 +35,7 @@ func (f inboxFixture) purge(keep inboxstore.Retention) {
 }
 
 func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		key := func(id, tenant, idempotencyKey string) inbox.Key {
 			return inbox.Key{Consumer: f.consumer, MessageID: id, Tenant: tenant, IdempotencyKey: idempotencyKey}
@@ -82,9 +82,7 @@ func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
 		require.False(t, again.Conflict)
 
 		f.purge(inboxstore.Retention{Processed: time.Microsecond})
-		if s.db != nil {
-			require.Zero(t, f.count("inbox_stored"), "stripped rows expire with the inbox rows")
-		}
+		require.Zero(t, f.count("inbox_stored"), "stripped rows expire with the inbox rows")
 
 		f.requireOutcome(inbox.Fresh, erased...)
 		f.forget(int64(len(erased)))
@@ -127,7 +125,7 @@ func TestF9_ConcurrentErasuresMarkEveryPageOnce(t *testing.T) {
 }
 
 func TestF9_MessageThatErasedItselfStaysSkipped(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 			f.consumer = fmt.Sprint("billing-", int(mode))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"slices"
-	"sync"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -19,10 +18,8 @@ import (
 
 // projection is a read model with one row per handled message. It commits with the handler.
 type projection struct {
-	t   *testing.T
-	db  *sql.DB // nil for the memory stores
-	mu  sync.Mutex
-	ids []string
+	t  *testing.T
+	db *sql.DB
 }
 
 func newProjection(t *testing.T, s stores) *projection {
@@ -33,21 +30,11 @@ func newProjection(t *testing.T, s stores) *projection {
 }
 
 func (p *projection) exec(query string) {
-	if p.db != nil {
-		_, err := p.db.Exec(query)
-		require.NoError(p.t, err)
-	}
+	_, err := p.db.Exec(query)
+	require.NoError(p.t, err)
 }
 
 func (p *projection) add(ctx context.Context, id string) error {
-	if p.db == nil {
-		return uow.AfterCommit(ctx, func() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.ids = append(p.ids, id)
-		})
-	}
-
 	tx, err := uow.Tx[*sql.Tx](ctx)
 	if err == nil {
 		_, err = tx.ExecContext(ctx, "INSERT INTO projection VALUES ('"+id+"')")
@@ -58,16 +45,6 @@ func (p *projection) add(ctx context.Context, id string) error {
 
 // take returns the rows, and empties the projection.
 func (p *projection) take() (ids []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	ids = p.ids
-	p.ids = nil
-
-	if p.db == nil {
-		return ids
-	}
-
 	rows, err := p.db.Query("SELECT id FROM projection")
 	require.NoError(p.t, err)
 	defer rows.Close()
@@ -84,7 +61,7 @@ func (p *projection) take() (ids []string) {
 }
 
 func TestF9_ProjectionIsRebuilt(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		view := newProjection(t, s)
 		output := &fake.Publisher{}
@@ -126,14 +103,10 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 		require.ElementsMatch(t, events, view.take())
 		require.Equal(t, events, mails.list())
 
-		if s.db != nil {
-			require.Equal(t, len(events), f.count("outbox_messages"), "the outbox skips an ID that it retains")
-		}
+		require.Equal(t, len(events), f.count("outbox_messages"), "the outbox skips an ID that it retains")
 
 		r.stop()
-		if s.db != nil {
-			f.exec("DELETE FROM inbox_schema_routers") // a slow test has written a heartbeat
-		}
+		f.exec("DELETE FROM inbox_schema_routers") // a slow test has written a heartbeat
 
 		f.forget(5)
 	})

@@ -38,8 +38,7 @@ func (f inboxFixture) forgetFails(want int64, target error, text string) {
 	require.Equal(f.t, want, n)
 }
 
-// pauseEarlier pauses the consumer, and makes the pause old enough to have reached all routers. The
-// memory stores have a fake clock.
+// pauseEarlier pauses the consumer, and makes the pause old enough to have reached all routers.
 func (f inboxFixture) pauseEarlier() {
 	f.t.Helper()
 	_, err := f.inbox.Pause(f.t.Context(), inbox.Pause{Name: f.consumer})
@@ -48,13 +47,11 @@ func (f inboxFixture) pauseEarlier() {
 }
 
 func (f inboxFixture) agePauses(age time.Duration) {
-	switch {
-	case f.db == nil:
-	case f.work.Dialect().Name == "postgres":
-		f.exec(fmt.Sprintf("UPDATE inbox_schema_pauses SET paused_at = paused_at - interval '%d microseconds'", age.Microseconds()))
-	default:
-		f.exec(fmt.Sprintf("UPDATE inbox_schema_pauses SET paused_at = paused_at - %d", age.Microseconds()))
+	by := fmt.Sprint(age.Microseconds())
+	if f.work.Dialect().Name == "postgres" {
+		by += " * interval '1 microsecond'"
 	}
+	f.exec("UPDATE inbox_schema_pauses SET paused_at = paused_at - " + by)
 }
 
 // heartbeat reports the consumer as live in another process.
@@ -64,7 +61,7 @@ func (f inboxFixture) heartbeat() {
 }
 
 func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
 
@@ -134,7 +131,7 @@ func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 }
 
 func TestF9_ForgetRejectsInvalidArguments(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.redeliver("a")
 
@@ -153,7 +150,7 @@ func TestF9_ForgetRejectsInvalidArguments(t *testing.T) {
 }
 
 func TestF9_ForgetWaitsForANewPause(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.redeliver("a")
 		pauseBilling(t, s)
@@ -170,7 +167,7 @@ func TestF9_ForgetWaitsForANewPause(t *testing.T) {
 }
 
 func TestF9_ForgetWaitsForARunningHandler(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		started := make(chan struct{})
 		release := make(chan struct{})
@@ -188,7 +185,7 @@ func TestF9_ForgetWaitsForARunningHandler(t *testing.T) {
 }
 
 func TestF9_ForgetFailsWhileAMessageIsLeased(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		var lease delivery.Lease
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) (err error) {

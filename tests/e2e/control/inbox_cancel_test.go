@@ -21,7 +21,7 @@ import (
 )
 
 func TestF3_InboxCancelInEveryState(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
 		messages, stop := f.subscribe()
@@ -79,7 +79,7 @@ func TestF3_InboxCancelInEveryState(t *testing.T) {
 }
 
 func TestF3_InboxChangeFollowsItsTransaction(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		messages, _ := f.subscribe()
 		f.accept("scheduled", "", time.Hour)
@@ -142,7 +142,7 @@ func TestF3_InboxCancelInJoinedTransaction(t *testing.T) {
 }
 
 func TestF3_InboxChangeKeepsOrderAndWakes(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
 		messages, _ := f.subscribe()
@@ -190,7 +190,7 @@ func TestF3_RescheduleToNowIsDueImmediately(t *testing.T) {
 func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 	testutil.Extended(t)
 
-	run := func(t *testing.T, s stores) {
+	onEngines(t, func(t *testing.T, s stores) {
 		const rounds = 32 // on each store
 		f := newInboxFixture(t, s)
 
@@ -236,18 +236,13 @@ func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 		require.Empty(t, handled)
 
 		t.Logf("canceled %d of %d", canceled, rounds)
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "postgres", "mariadb") // SQLite has no concurrent writers
+	}, "postgres", "mariadb") // SQLite has no concurrent writers
 }
 
 func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
-	run := func(t *testing.T, s stores) {
+	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
-		if s.db != nil {
-			f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
-		}
+		f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
 
 		f.postpone("retrying", "")
 		_, err := f.deliver(t.Context(), f.key("retrying"), func(ctx context.Context) error {
@@ -262,18 +257,15 @@ func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
 			_, err := f.store.Reschedule(uow.Detach(ctx), f.consumer, "retrying", time.Now())
 			require.ErrorContains(t, err, "inboxstore: reschedule:")
 
-			if conn, _ := s.work.Conn(ctx); s.db != nil {
-				n, err := conn.Exec(ctx, "SELECT WHERE current_setting('lock_timeout') = '0'")
-				require.NoError(t, err)
-				require.EqualValues(t, 1, n, "the caller's lock timeout must be restored")
-			}
+			conn, err := s.work.Conn(ctx)
+			require.NoError(t, err)
+			n, err := conn.Exec(ctx, "SELECT WHERE current_setting('lock_timeout') = '0'")
+			require.NoError(t, err)
+			require.EqualValues(t, 1, n, "the caller's lock timeout must be restored")
 
 			return nil
 		}))
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "postgres") // the other databases wait for the connection's timeout
+	}, "postgres") // the other databases wait for the connection's timeout
 }
 
 func TestF3_F5_InboxFormerNames(t *testing.T) {
@@ -341,7 +333,7 @@ func TestF3_InboxPurgeDeletesCanceledRowWithoutInboxRow(t *testing.T) {
 }
 
 func TestF3_F5_InboxInvalidArguments(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		store := newInboxFixture(t, s).store
 		ctx := t.Context()
 		_, err := store.Cancel(ctx, "", strings.Repeat("x", 256))

@@ -25,13 +25,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// dump returns the sorted rows of all tables that contain text, as bytes or in hexadecimal. The
-// memory store has no tables.
+// dump returns the sorted rows of all tables that contain text, as bytes or in hexadecimal.
 func (f inboxFixture) dump(text string) (lines []string) {
 	f.t.Helper()
-	if f.db == nil {
-		return nil
-	}
 
 	for _, table := range tables {
 		lines = append(lines, f.dumpTable(table)...)
@@ -103,11 +99,11 @@ func (f inboxFixture) fillEveryState() (ids []string) {
 }
 
 func TestF5_InboxEraseByTenant(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) { inboxEraseEveryState(t, s, false) })
+	onSQL(t, func(t *testing.T, s stores) { inboxEraseEveryState(t, s, false) })
 }
 
 func TestF5_InboxEraseByID(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) { inboxEraseEveryState(t, s, true) })
+	onSQL(t, func(t *testing.T, s stores) { inboxEraseEveryState(t, s, true) })
 }
 
 func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
@@ -125,7 +121,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 	kept := f.dump(other.tenant)
 
 	all := f.dump("")
-	require.Equal(t, s.db != nil, len(f.dump(f.secret)) > 0)
+	require.NotEmpty(t, f.dump(f.secret))
 
 	erasures := []inbox.Erasure{{Tenant: f.tenant}}
 	if byID {
@@ -193,7 +189,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 }
 
 func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		stock := newInboxFixture(t, s)
 		globex := newInboxFixture(t, s)
@@ -258,7 +254,7 @@ func TestF5_InboxEraseByTenantReadsEveryPage(t *testing.T) {
 // A leased handler holds no lock, so the erasure overtakes it. It then succeeds, fails, or fails
 // permanently.
 func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
-	run := func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
@@ -291,23 +287,13 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 		}
 
 		require.Empty(t, f.dump(f.secret))
-	}
-
-	t.Run("memory", func(t *testing.T) { // a fake clock cannot advance while Watermill's Close holds its mutex
-		t.Parallel()
-		work := uow.NewMemory()
-		run(t, stores{work: work, inbox: inboxstore.NewMemory(work)})
 	})
-
-	onSQL(t, run)
 }
 
 func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
-	run := func(t *testing.T, s stores) {
+	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
-		if s.db != nil {
-			f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
-		}
+		f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
 
 		messages, _ := f.subscribe()
 		f.accept("running", "", 0)
@@ -324,10 +310,7 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 
 		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 1})
 		require.True(t, f.finding("running", inbox.StateHandled).Erased)
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "postgres") // the other databases wait for the connection's timeout
+	}, "postgres") // the other databases wait for the connection's timeout
 }
 
 // The ID's history has two tenants, so the message that its broker retries may belong to either.

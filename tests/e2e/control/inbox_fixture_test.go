@@ -13,40 +13,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
-
-// cancelOnStores is like onSQL, but adds the memory stores.
-func cancelOnStores(t *testing.T, run scenario) {
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onSQL(t, run)
-}
-
-type inboxOperations interface {
-	inboxstore.Acceptor
-	middleware.LeaseStore
-	Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error)
-	Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error)
-	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
-	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
-	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
-	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
-	EditDead(context.Context, int64, inbox.Edit) (inboxstore.Changed, error)
-	ReadEdited(context.Context, int64) (inboxstore.EditedRow, error)
-	Purge(context.Context, inboxstore.Retention, int) (int64, error)
-}
 
 // inboxFixture puts one consumer's messages into each state. Their data contains the text secret.
 type inboxFixture struct {
 	stores
 	t                        *testing.T
-	store                    inboxOperations
+	store                    *inboxstore.Store
 	consumer, tenant, secret string
 }
 
 func newInboxFixture(t *testing.T, s stores) inboxFixture {
-	return inboxFixture{stores: s, t: t, store: s.inbox.(inboxOperations), consumer: "billing", tenant: "acme", secret: "MARKER-4711"}
+	return inboxFixture{stores: s, t: t, store: s.inbox.(*inboxstore.Store), consumer: "billing", tenant: "acme", secret: "MARKER-4711"}
 }
 
 func (f inboxFixture) key(id string) inbox.Key {
@@ -198,9 +177,7 @@ func (f inboxFixture) erase(e inbox.Erasure, want inbox.EraseResult) []inbox.Unf
 
 	require.Equal(f.t, want, withoutList(result), "%+v", e)
 	require.Equal(f.t, result, predicted, "the dry run of %+v", e)
-	if f.db != nil {
-		require.Len(f.t, result.Unfinished, min(want.Canceled+want.Spared, 100))
-	}
+	require.Len(f.t, result.Unfinished, min(want.Canceled+want.Spared, 100))
 	return result.Unfinished
 }
 
@@ -224,8 +201,5 @@ func (f inboxFixture) count(table string) (n int) {
 
 // errorCount returns the number of error texts that are stored apart from their messages.
 func (f inboxFixture) errorCount(failures int, condition string) int {
-	if f.db == nil {
-		return failures
-	}
 	return failures + f.count("inbox_schema_attempts WHERE box = 'inbox' AND "+condition)
 }

@@ -24,15 +24,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// withRealClock is like cancelOnStores, for a scenario that closes a router.
-func withRealClock(t *testing.T, run scenario) {
-	t.Run("memory", func(t *testing.T) {
-		t.Parallel()
-		run(t, memoryStores(t))
-	})
-	onSQL(t, run)
-}
-
 func (f inboxFixture) awaitState(id string, state inbox.State) {
 	f.t.Helper()
 
@@ -62,7 +53,7 @@ func (f inboxFixture) purgeAll(keep inboxstore.Retention) {
 }
 
 func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
 		f.accept("accepted", f.secret, time.Hour)
@@ -100,24 +91,20 @@ func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 		require.True(t, f.finding("erased", inbox.StateHandled).Erased)
 		require.False(t, f.finding("processed", inbox.StateHandled).Erased)
 
-		if s.db != nil { // an earlier release deletes only the inbox row
-			require.Equal(t, 4, f.count("inbox_stored"))
-			f.exec("DELETE FROM inbox_messages WHERE message_id = 'dead'")
-		}
+		require.Equal(t, 4, f.count("inbox_stored"))
+		f.exec("DELETE FROM inbox_messages WHERE message_id = 'dead'") // an earlier release deletes only the inbox row
 
 		f.purgeAll(inboxstore.Retention{Processed: time.Microsecond})
 		for _, id := range []string{"accepted", "retrying", "dead", "erased"} {
 			require.Empty(t, f.find(id), id)
 		}
 
-		if s.db != nil {
-			require.Zero(t, f.count("inbox_stored"))
-		}
+		require.Zero(t, f.count("inbox_stored"))
 	})
 }
 
 func TestF5_ErasingADeadMessageLeavesItsKeyFree(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.bury("wrong")
 		f.postpone("retrying", "")
@@ -203,7 +190,7 @@ func (l *startLog) get() []string {
 func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 	for _, mode := range []string{"transactional", "leased", "no middleware"} {
 		t.Run(mode, func(t *testing.T) {
-			withRealClock(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				f := newInboxFixture(t, s)
 				var started startLog
 				holding := make(chan struct{})
@@ -294,7 +281,7 @@ func TestF3_ClaimOfAnEarlierReleaseCountsAsStarted(t *testing.T) {
 }
 
 func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
-	withRealClock(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		r, err := router.New(router.Config{
 			Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off, Accepted: inboxstore.SubscriberConfig{Workers: 1},
@@ -398,7 +385,7 @@ func (c closer) of(tenant string) inboxFixture {
 func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 	for _, mode := range []string{"transactional", "shared", "batch", "leased"} {
 		t.Run(mode, func(t *testing.T) {
-			withRealClock(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				c := newCloser(newInboxFixture(t, s), mode)
 				o := newOutboxRig(t, s)
 				accepted := []string{"accepted 1", "accepted 2", "accepted 3", "accepted dead"}
@@ -434,8 +421,7 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 
 					c.awaitState(tenant, state)
 					if tenant != "first" && tenant != "retry" { // these have no stored row
-						// The memory store erases a handler's own message just after the commit.
-						testutil.Eventually(t, "the erasure of "+tenant, func() bool { return c.finding(tenant, state).Erased })
+						require.True(t, c.finding(tenant, state).Erased, tenant)
 					}
 
 					require.True(t, c.finding("reminder of "+tenant, inbox.StateCanceled).Erased, tenant)
@@ -449,7 +435,7 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 }
 
 func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
-	withRealClock(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 		require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -32,8 +33,8 @@ type stores struct {
 	work   *uow.UnitOfWork
 	inbox  inboxStore
 	outbox outboxStore
-	db     *sql.DB // nil for the memory stores
-	dsn    string
+	db     *sql.DB
+	dsn    string // empty on the fake clock
 }
 
 type pauser interface {
@@ -54,9 +55,9 @@ type outboxStore interface {
 
 type scenario func(*testing.T, stores)
 
-func memoryStores(*testing.T) stores {
-	work := uow.NewMemory()
-	return stores{work: work, inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work)}
+func privateStores(t *testing.T) stores {
+	db := testdb.New(t)
+	return stores{work: db.Work, inbox: inboxstore.New(db.Work), outbox: outboxstore.New(db.Work), db: db.DB}
 }
 
 // storesOf returns new stores, as another process would have them.
@@ -70,11 +71,10 @@ func storesOn(beginner uow.Beginner, d *harness.Database) stores {
 	return stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work), db: d.DB, dsn: d.DSN}
 }
 
-var suite = harness.Suite[stores]{Pool: databases, Memory: memoryStores, SQL: borrowedStores}
+var suite = harness.Suite[stores]{Pool: databases, Private: privateStores, SQL: borrowedStores}
 
 var (
-	inMemory    = suite.InMemory
-	onAllStores = suite.OnAllStores
+	onFakeClock = suite.OnFakeClock
 	onSQL       = suite.OnSQL
 	onEngines   = suite.OnEngines
 )

@@ -11,7 +11,7 @@ import (
 )
 
 func TestF1_PausedBacklogOvertakesANackedMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		a.failing.Store("nacked")
 		pauseBilling(t, s)

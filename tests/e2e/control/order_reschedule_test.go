@@ -13,7 +13,7 @@ import (
 )
 
 func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		started := make(chan struct{})
 		proceed := make(chan struct{})
@@ -49,7 +49,7 @@ func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *te
 }
 
 func TestF1_F3_DuplicateDoesNotStartARescheduledMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		a.start("parallel keys")
 		a.failing.Store("a1")

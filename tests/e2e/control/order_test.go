@@ -1,7 +1,6 @@
 package control_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,27 +24,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// orderStore holds the methods of both inbox stores that the tests of this file use.
-type orderStore interface {
-	inboxstore.Acceptor
-	AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error)
-	Reschedule(ctx context.Context, consumer, id string, due time.Time) (inbox.ChangeResult, error)
-	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
-	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
-}
-
 // orderApp is the consumer "billing". The ordering key of a message is the first letter of its ID.
 type orderApp struct {
 	pauseRuns // the successful runs
 	t         *testing.T
 	s         stores
-	store     orderStore
+	store     *inboxstore.Store
 	broker    *pauseBroker
 	failing   atomic.Value // the ID of the message that fails
 }
 
 func newOrderApp(t *testing.T, s stores) *orderApp {
-	return &orderApp{t: t, s: s, store: s.inbox.(orderStore), broker: newPauseBroker(1)}
+	return &orderApp{t: t, s: s, store: s.inbox.(*inboxstore.Store), broker: newPauseBroker(1)}
 }
 
 func (a *orderApp) handle(msg *message.Message) error {
@@ -116,7 +106,7 @@ func (a *orderApp) accept(id string, due time.Time) {
 }
 
 func TestF1_PauseKeepsTheOrderOfASerialSubscriber(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		ids := pauseIDs(16)
 		stop := a.start("overtaking")
@@ -140,7 +130,7 @@ func TestF1_PauseKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 }
 
 func TestF1_PausedBacklogOvertakesFailedAndRescheduledMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		a.failing.Store("failed")
 		pauseBilling(t, s)
@@ -158,7 +148,7 @@ func TestF1_PausedBacklogOvertakesFailedAndRescheduledMessages(t *testing.T) {
 }
 
 func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		ids := pauseIDs(12)
 		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.inbox, Policy: middleware.RetryPolicy{Aside: true}})
@@ -183,7 +173,7 @@ func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 }
 
 func TestF1_PauseDoesNotUseUpTheGracePeriod(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var runs atomic.Int64
 		a := newOrderApp(t, s)
 		startPauseRouter(t, s, func(r *router.Router) {
@@ -229,11 +219,6 @@ func TestF1_PauseDoesNotUseUpTheGracePeriod(t *testing.T) {
 
 // orderElapse makes failures and pauses older by d.
 func orderElapse(t *testing.T, s stores, d time.Duration) {
-	if s.db == nil {
-		time.Sleep(d)
-		return
-	}
-
 	by := strconv.FormatInt(d.Microseconds(), 10)
 	if s.work.Dialect().Name == dialect.Postgres.Name {
 		by += " * interval '1 microsecond'"
@@ -251,7 +236,7 @@ func orderElapse(t *testing.T, s stores, d time.Duration) {
 func TestB13_B15_SwitchingOrderingSettingsKeepsEachKeysOrder(t *testing.T) {
 	for _, modes := range [][3]string{{"one at a time", "parallel keys", "one at a time"}, {"parallel keys", "one at a time", "parallel keys"}} {
 		t.Run("from "+modes[0], func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				a := newOrderApp(t, s)
 				a.failing.Store("a1")
 				stop := a.start(modes[0])
@@ -281,11 +266,6 @@ func TestB13_B15_SwitchingOrderingSettingsKeepsEachKeysOrder(t *testing.T) {
 // awaitReplayBlocked waits until the subscriber has merged the keys of a replayed and a retrying message,
 // and has released the replay.
 func (a *orderApp) awaitReplayBlocked() {
-	if a.s.db == nil {
-		time.Sleep(time.Minute) // on the fake clock
-		return
-	}
-
 	testutil.EventuallyNoError(a.t, "the merged keys", func() error {
 		var rows, keys int
 		const unclaimed = "SELECT count(*), count(DISTINCT ordering_key) FROM inbox_stored WHERE state = 'accepted'"
@@ -300,7 +280,7 @@ func (a *orderApp) awaitReplayBlocked() {
 func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
 	for _, modes := range [][2]string{{"one at a time", "parallel keys"}, {"parallel keys", "one at a time"}} {
 		t.Run("from "+modes[0], func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				a := newOrderApp(t, s)
 				a.failing.Store("a1")
 				stop := a.start(modes[0])
@@ -323,7 +303,7 @@ func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
 }
 
 func TestB15_KeysRunInParallelAgainAfterASwitch(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		a.failing.Store("a1")
 		stop := a.start("one at a time")
@@ -343,7 +323,7 @@ func TestB15_KeysRunInParallelAgainAfterASwitch(t *testing.T) {
 }
 
 func TestB5_ScheduledMessageDoesNotBlockABrokersMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		a.start("parallel keys")
 		a.accept("a timeout", time.Now().Add(time.Hour))
@@ -369,7 +349,7 @@ func TestB5_ScheduledMessageDoesNotBlockABrokersMessages(t *testing.T) {
 }
 
 func TestB11_FailedOrRescheduledMessagesKeepTheirPosition(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		a := newOrderApp(t, s)
 		a.failing.Store("a accepted")
 		a.start("parallel keys")

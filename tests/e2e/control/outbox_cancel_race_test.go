@@ -19,9 +19,9 @@ import (
 )
 
 func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		races := 1000
-		cheap := s.db == nil || (s.work.Dialect().Name == dialect.Postgres.Name && !testing.Short())
+		cheap := s.work.Dialect().Name == dialect.Postgres.Name && !testing.Short()
 		if !cheap && os.Getenv("WATERMILL_INBOX_FULL") == "" {
 			races = 100
 		}

@@ -52,27 +52,21 @@ func TestF3_OutboxCancelInAJoinedTransaction(t *testing.T) {
 }
 
 func TestF3_OutboxLockWaitIsBounded(t *testing.T) {
-	run := func(t *testing.T, s stores) {
-		o := outboxRig{outboxstore.NewMemory(s.work, outboxstore.LockWait(20*time.Millisecond)), t}
-		if s.db != nil {
-			o.outboxOps = outboxstore.New(s.work, outboxstore.LockWait(20*time.Millisecond))
-		}
-
+	onEngines(t, func(t *testing.T, s stores) {
+		o := outboxRig{outboxstore.New(s.work, outboxstore.LockWait(20*time.Millisecond)), t}
 		o.add(outboxKeyed("order-1", "locked", "behind")...)
 
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 			require.Equal(t, outboxCanceled, o.cancel(ctx, "locked"))
 
-			if s.db != nil {
-				tx, err := uow.Tx[*sql.Tx](ctx)
-				require.NoError(t, err)
-				var timeout string
-				require.NoError(t, tx.QueryRowContext(ctx, "SHOW lock_timeout").Scan(&timeout))
-				require.Equal(t, "0", timeout)
-			}
+			tx, err := uow.Tx[*sql.Tx](ctx)
+			require.NoError(t, err)
+			var timeout string
+			require.NoError(t, tx.QueryRowContext(ctx, "SHOW lock_timeout").Scan(&timeout))
+			require.Equal(t, "0", timeout)
 
 			o.claim()
-			_, err := o.Reschedule(t.Context(), "orders", "locked", time.Now())
+			_, err = o.Reschedule(t.Context(), "orders", "locked", time.Now())
 			require.Regexp(t, "lock timeout|timed out", err)
 
 			_, err = o.Erase(t.Context(), inbox.Erasure{MessageID: "locked"})
@@ -81,10 +75,7 @@ func TestF3_OutboxLockWaitIsBounded(t *testing.T) {
 		}))
 
 		o.claim("behind")
-	}
-
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onEngines(t, run, "postgres")
+	}, "postgres")
 }
 
 func TestF3_OutboxCancelWithAnOldSnapshot(t *testing.T) {

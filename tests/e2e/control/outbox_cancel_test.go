@@ -18,7 +18,7 @@ import (
 )
 
 func TestF3_OutboxCancel(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		lane := outboxKeyed("order-1", "timeout", "next")
@@ -60,7 +60,7 @@ func TestF3_OutboxCancel(t *testing.T) {
 }
 
 func TestF3_OutboxTooLateOnceTried(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		o.published(outboxEnvelope("published"))
@@ -89,7 +89,7 @@ func TestF3_OutboxTooLateOnceTried(t *testing.T) {
 }
 
 func TestF3_OutboxReleasedWithoutPublishStaysCancelable(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		o.add(append(outboxKeyed("order-1", "tried", "behind"), outboxEnvelope("delayed"))...)
@@ -106,7 +106,7 @@ func TestF3_OutboxReleasedWithoutPublishStaysCancelable(t *testing.T) {
 }
 
 func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		later := time.Now().Add(time.Hour)
 		o.add(outboxEnvelope("a"), outboxEnvelope("b"))
@@ -139,7 +139,7 @@ func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
 }
 
 func TestF3_OutboxBufferedMessages(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		later := time.Now().Add(time.Hour).Truncate(time.Second)
 		o.published(outboxEnvelope("published"))
@@ -178,7 +178,7 @@ func TestF3_OutboxBufferedMessages(t *testing.T) {
 }
 
 func TestF3_OutboxReschedule(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		later := time.Now().Add(2 * time.Hour).Truncate(time.Second)
@@ -211,7 +211,7 @@ func TestF3_OutboxReschedule(t *testing.T) {
 }
 
 func TestF3_OutboxInvalidArguments(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		_, err := o.Cancel(ctx, "", strings.Repeat("x", 256))

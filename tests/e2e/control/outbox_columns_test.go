@@ -78,7 +78,7 @@ func TestF3_F5_OutboxColumnsShowCancellationsAndErasures(t *testing.T) {
 }
 
 func TestF3_OutboxListsCanceledRowsAsForwarded(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		o.published(outboxEnvelope("first"))
 		o.add(outboxEnvelope("canceled"))

@@ -1,7 +1,6 @@
 package control_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 
@@ -83,16 +82,6 @@ func TestF5_OutboxErasureLimitsItsList(t *testing.T) {
 		require.Len(t, result.Unfinished, 100)
 		require.Equal(t, "0", result.Unfinished[0].MessageID)
 	}, "sqlite")
-}
-
-func TestF5_MemoryOutboxRejectsFinishedOnly(t *testing.T) {
-	o := newOutboxRig(t, memoryStores(t))
-	o.add(outboxPersonal("pending", "acme", outboxMarker))
-
-	_, err := o.Erase(t.Context(), inbox.Erasure{Tenant: "acme", FinishedOnly: true})
-
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-	o.claim("pending")
 }
 
 // A later erasure recognizes the copy by the payload of its source.

@@ -50,21 +50,6 @@ func (o outboxRig) erase(e inbox.Erasure) inbox.EraseResult {
 
 // outboxDump returns one line for each row of each table, with all its columns.
 func outboxDump(t *testing.T, s stores) (lines []string) {
-	if s.db == nil {
-		o := newOutboxRig(t, s)
-		rows, err := o.List(t.Context(), outboxstore.Filter{})
-		require.NoError(t, err)
-
-		for _, row := range rows {
-			row = o.read(row.Seq)
-			msg := row.Envelope.Message
-			row.Envelope.Message = nil
-			lines = append(lines, fmt.Sprint(row, msg.UUID, string(msg.Payload), msg.Metadata))
-		}
-
-		return lines
-	}
-
 	all := tables
 	if s.work.Dialect().Name == dialect.MySQL.Name {
 		all = append([]string{"outbox_messages_ids", "outbox_messages_numbers"}, all...)
@@ -120,7 +105,7 @@ func outboxAttempt(t *testing.T, s stores, box, topic, id, tenant, text string) 
 }
 
 func TestF5_OutboxEraseTenant(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		personal := func(id string) outboxstore.Envelope { return outboxPersonal(id, "acme", outboxMarker) }
@@ -148,13 +133,10 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 		outboxstore.SetIdempotencyKey(pending, "acme", "") // a tenant without a key
 		require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error { return o.Stage(ctx, "orders", pending) }))
 
-		attempts := 0
-		if s.db != nil {
-			outboxAttempt(t, s, "outbox", "mail", "purged", "acme", outboxMarker)
-			outboxAttempt(t, s, "outbox", "mail", "other-3", "other", "untouched")
-			outboxAttempt(t, s, "inbox", "mail", "purged", "acme", "untouched")
-			attempts = outboxCount(t, s.db, "inbox_schema_attempts WHERE box = 'outbox' AND tenant_id = 'acme'")
-		}
+		outboxAttempt(t, s, "outbox", "mail", "purged", "acme", outboxMarker)
+		outboxAttempt(t, s, "outbox", "mail", "other-3", "other", "untouched")
+		outboxAttempt(t, s, "inbox", "mail", "purged", "acme", "untouched")
+		attempts := outboxCount(t, s.db, "inbox_schema_attempts WHERE box = 'outbox' AND tenant_id = 'acme'")
 
 		before := outboxDump(t, s)
 		require.Len(t, outboxLinesWith(before, outboxMarker), 9+attempts)
@@ -195,7 +177,7 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 }
 
 func TestF5_OutboxEraseByID(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		topics := []string{"orders", strings.Repeat("t", outboxstore.MaxTopic)}
 		for _, topic := range topics {
@@ -211,10 +193,8 @@ func TestF5_OutboxEraseByID(t *testing.T) {
 		audit.Topic = "audit"
 		o.add(audit, outboxPersonal("b", "acme", "untouched"))
 
-		if s.db != nil {
-			outboxAttempt(t, s, "outbox", "mail", "a", "", outboxMarker)
-			outboxAttempt(t, s, "outbox", "mail", "b", "", "untouched")
-		}
+		outboxAttempt(t, s, "outbox", "mail", "a", "", outboxMarker)
+		outboxAttempt(t, s, "outbox", "mail", "b", "", "untouched")
 
 		untouched := outboxLinesWith(outboxDump(t, s), "untouched")
 

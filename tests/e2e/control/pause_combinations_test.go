@@ -55,7 +55,7 @@ func TestF1_HandlersOfEveryKindObeyAPause(t *testing.T) {
 			}
 
 			t.Run(name+", "+when, func(t *testing.T) {
-				inMemory(t, func(t *testing.T, s stores) {
+				onFakeClock(t, func(t *testing.T, s stores) {
 					var runs pauseRuns
 					channel := gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
 					subscriber := router.Configure(channel, router.SubscriberConfig{EnableInbox: enable})
@@ -95,10 +95,10 @@ func TestF1_HandlersOfEveryKindObeyAPause(t *testing.T) {
 }
 
 func TestF1_MessagesStoredDuringAPauseCanBeCanceledAndErased(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
-		store := s.inbox.(inboxOperations)
+		store := s.inbox.(*inboxstore.Store)
 		pauseBilling(t, s)
 		startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
 		broker.Send("canceled", "a", "erased", "b")
@@ -146,13 +146,13 @@ func TestF1_RenamedConsumerSkipsItsDuplicatesAfterAPause(t *testing.T) {
 // pauseStarved is a store whose pauses can be read only in a handler's transaction, as with an
 // exhausted pool, or a pool that needs a tenant in the context.
 type pauseStarved struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	wait bool
 }
 
 func (p pauseStarved) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	if _, err := p.UnitOfWork().Conn(ctx); !errors.Is(err, uow.ErrNoTransaction) {
-		return p.Memory.Pauses(ctx)
+		return p.Store.Pauses(ctx)
 	}
 	if p.wait {
 		<-ctx.Done()
@@ -162,8 +162,11 @@ func (p pauseStarved) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 
 func TestF1_HandlersContinueIfThePollFails(t *testing.T) {
 	for _, wait := range []bool{false, true} {
-		inMemory(t, func(t *testing.T, s stores) {
-			s.inbox = pauseStarved{s.inbox.(*inboxstore.Memory), wait}
+		onFakeClock(t, func(t *testing.T, s stores) {
+			_, err := s.inbox.Pause(t.Context(), unrelatedPause)
+			require.NoError(t, err)
+
+			s.inbox = pauseStarved{s.inbox.(*inboxstore.Store), wait}
 			var runs pauseRuns
 			broker := newPauseBroker(1)
 			r := startPauseRouter(t, s, func(r *router.Router) {

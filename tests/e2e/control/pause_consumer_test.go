@@ -22,7 +22,7 @@ import (
 )
 
 func TestF1_PausedMessagesAreStoredAndKeepTheirOrder(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var billing, shipping pauseRuns
 		orders := newPauseBroker(1)
 		parcels := newPauseBroker(1)
@@ -51,7 +51,7 @@ func TestF1_PausedMessagesAreStoredAndKeepTheirOrder(t *testing.T) {
 }
 
 func TestF1_RedeliveryOfAProcessedMessageIsAcked(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
@@ -76,7 +76,7 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 		"inbox off":          {EnableInbox: router.Off},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				var failures atomic.Int64
 				broker := newPauseBroker(4)
@@ -183,17 +183,20 @@ func TestF1_OutdatedPausesAreReadInTheTransaction(t *testing.T) {
 }
 
 func TestF1_PauseStopsImmediateRetries(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(2)
 		startPauseRouter(t, s, func(r *router.Router) {
+			r.AddMiddleware(pauseOnError(func(_ *message.Message, err error) error {
+				pauseBilling(t, s)
+				return err
+			}))
 			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error {
 				_ = runs.handle(msg)
 				if len(runs.list()) > 1 {
 					pauseFirstAttempt(t, msg)
 					return nil
 				}
-				pauseBilling(t, s)
 				return errors.New("the payment service is down")
 			})
 		})
@@ -209,7 +212,7 @@ func TestF1_PauseStopsImmediateRetries(t *testing.T) {
 }
 
 func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		ids := pauseIDs(5)
 		for _, id := range ids {
 			_, err := s.inbox.(inboxstore.Acceptor).AcceptOwn(t.Context(), inboxstore.Envelope{
@@ -240,9 +243,12 @@ func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
 	})
 }
 
+// unrelatedPause keeps a router's poll for pauses running. On a private database, it stops while nothing is paused.
+var unrelatedPause = inbox.Pause{Name: "archive"}
+
 // pauseRemote is a store whose pauses another process changes.
 type pauseRemote struct {
-	*inboxstore.Memory
+	*inboxstore.Store
 	paused, broken atomic.Bool
 	queries        atomic.Int64
 }
@@ -252,6 +258,8 @@ func (p *pauseRemote) Pauses(context.Context) (list []inbox.Pause, _ error) {
 	if p.broken.Load() {
 		return nil, errors.New("connection refused")
 	}
+
+	list = append(list, unrelatedPause)
 	if p.paused.Load() {
 		list = append(list, inbox.Pause{Name: "billing"})
 	}
@@ -259,8 +267,8 @@ func (p *pauseRemote) Pauses(context.Context) (list []inbox.Pause, _ error) {
 }
 
 func TestF1_PauseNeedsNoQueryPerMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
-		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+	onFakeClock(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Store: s.inbox.(*inboxstore.Store)}
 		s.inbox = remote
 
 		var runs pauseRuns
@@ -281,8 +289,8 @@ func TestF1_PauseNeedsNoQueryPerMessage(t *testing.T) {
 }
 
 func TestF1_NoHandlerStartsWhilePausesCannotBeRead(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
-		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+	onFakeClock(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Store: s.inbox.(*inboxstore.Store)}
 		s.inbox = remote
 		var runs pauseRuns
 		broker := newPauseBroker(2)
@@ -305,7 +313,7 @@ func TestF1_NoHandlerStartsWhilePausesCannotBeRead(t *testing.T) {
 }
 
 func TestF1_ShutdownDoesNotWaitForAHeldMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		pauseBilling(t, s)
@@ -343,8 +351,8 @@ func startPauseChain(t *testing.T, s stores, subscriber message.Subscriber, topi
 }
 
 func TestF1_ChainObeysAPause(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
-		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+	onFakeClock(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Store: s.inbox.(*inboxstore.Store)}
 		s.inbox = remote
 		var runs pauseRuns
 		broker := newPauseBroker(1)

@@ -19,7 +19,7 @@ func (pauseDiscarding) DeadLetters(int) bool { return true }
 func TestF1_UnknownSubscriberGetsNoNacks(t *testing.T) {
 	for _, name := range []string{"router", "chain"} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				broker := newPauseBroker(1)
 				ids := pauseIDs(3)
@@ -46,7 +46,7 @@ func TestF1_UnknownSubscriberGetsNoNacks(t *testing.T) {
 func TestF1_ShutdownStoresAMessageThatANackWouldDiscard(t *testing.T) {
 	for name, cfg := range map[string]router.SubscriberConfig{"unknown order": {}, "EnableAccepted off": {EnableAccepted: router.Off}} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				broker := newPauseBroker(1)
 				start := func(cfg router.SubscriberConfig) pauseRouter {

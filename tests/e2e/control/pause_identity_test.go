@@ -51,7 +51,7 @@ func (b *pauseBroker) sendAndAwaitAcks(t *testing.T, ids ...string) {
 }
 
 func TestF1_PausedDuplicateOfAProcessedMessageIsNotStored(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := startByEvent(t, s, runs.handle)
 		broker.sendAndAwaitAcks(t, "x")
@@ -69,16 +69,16 @@ func TestF1_PausedDuplicateOfAProcessedMessageIsNotStored(t *testing.T) {
 func TestF1_PausedDuplicateOfAWithdrawnMessageIsNotStored(t *testing.T) {
 	for name, withdraw := range map[string]func(context.Context, stores) error{
 		"canceled": func(ctx context.Context, s stores) error {
-			_, err := s.inbox.(*inboxstore.Memory).Cancel(ctx, "billing", "x")
+			_, err := s.inbox.(*inboxstore.Store).Cancel(ctx, "billing", "x")
 			return err
 		},
 		"erased": func(ctx context.Context, s stores) error {
-			_, err := s.inbox.(*inboxstore.Memory).Erase(ctx, inbox.Erasure{MessageID: "x"})
+			_, err := s.inbox.(*inboxstore.Store).Erase(ctx, inbox.Erasure{MessageID: "x"})
 			return err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				pauseBilling(t, s)
 				broker := startByEvent(t, s, runs.handle)
@@ -96,7 +96,7 @@ func TestF1_PausedDuplicateOfAWithdrawnMessageIsNotStored(t *testing.T) {
 }
 
 func TestF1_PausedCopiesOfARetryingMessageRunOnce(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		var failed atomic.Bool
 		broker := startByEvent(t, s, func(msg *message.Message) error {
@@ -119,7 +119,7 @@ func TestF1_PausedCopiesOfARetryingMessageRunOnce(t *testing.T) {
 
 // Before the middleware runs, all messages have the key of the processed message.
 func TestF1_IdempotencyKeyOfAStoredMessageFollowsTheMiddlewares(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		cfg := router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (tenant, key string) {

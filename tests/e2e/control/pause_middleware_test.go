@@ -47,7 +47,7 @@ func pauseOnError(react func(*message.Message, error) error) message.HandlerMidd
 }
 
 func TestF1_AdmittedDeliveryStartsWithinTheBound(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		startPauseRouter(t, s, func(r *router.Router) {
@@ -86,7 +86,7 @@ func TestF1_StoppedMessageIsKeptWhateverAMiddlewareDoes(t *testing.T) {
 	} {
 		for _, enable := range []router.Switch{router.On, router.Off} {
 			t.Run(fmt.Sprint(name, ", inbox ", enable), func(t *testing.T) {
-				inMemory(t, func(t *testing.T, s stores) {
+				onFakeClock(t, func(t *testing.T, s stores) {
 					var runs pauseRuns
 					broker := newPauseBroker(1)
 					cfg := router.SubscriberConfig{EnableInbox: enable, Retry: router.Retry{Tries: 1}}
@@ -118,8 +118,8 @@ func TestF1_StoppedMessageIsKeptWhateverAMiddlewareDoes(t *testing.T) {
 }
 
 func TestF1_HeldMessageStaysOutOfTheMiddlewaresDuringAnOutage(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
-		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+	onFakeClock(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Store: s.inbox.(*inboxstore.Store)}
 		s.inbox = remote
 		remote.paused.Store(true)
 

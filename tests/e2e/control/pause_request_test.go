@@ -231,7 +231,7 @@ func TestF1_PauseForPassesMiddlewares(t *testing.T) {
 		"a middleware replaces the error": {handlerErr: errPauseHalfAnHour, middlewareErr: errTooManyRequests},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				broker := newPauseBroker(1)
 				startPauseRouter(t, s, func(r *router.Router) {
@@ -246,7 +246,7 @@ func TestF1_PauseForPassesMiddlewares(t *testing.T) {
 }
 
 func TestF1_PauseForPausesAChain(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		startPauseChain(t, s, broker, "orders", middleware.RetryPolicy{}, limitedProvider(&runs, errPauseHalfAnHour))
@@ -267,7 +267,7 @@ func requireHalfAnHourOfPause(t *testing.T, broker *pauseBroker, runs *pauseRuns
 }
 
 func TestF1_RetryInPausesNothing(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(2)
 		startPauseRouter(t, s, func(r *router.Router) {

@@ -23,7 +23,7 @@ func pausedNames(t *testing.T, store pauser) (names []string) {
 }
 
 func TestF1_PausesAreStored(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		ctx := t.Context()
 		for _, store := range []pauser{s.inbox, s.outbox} {
 			require.Empty(t, pausedNames(t, store), "a consumer's pause must not pause a topic of the same name")
@@ -56,7 +56,7 @@ func TestF1_PausesAreStored(t *testing.T) {
 }
 
 func TestF1_PauseFollowsItsTransaction(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		for _, outcome := range []error{errors.New("roll back"), nil} {
 			require.Empty(t, pausedNames(t, s.inbox))
 
@@ -73,7 +73,7 @@ func TestF1_PauseFollowsItsTransaction(t *testing.T) {
 }
 
 func TestF1_InvalidPauseIsRejected(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		for _, store := range []pauser{s.inbox, s.outbox} {
 			_, err := store.Pause(t.Context(), inbox.Pause{})
 			require.ErrorContains(t, err, "empty")

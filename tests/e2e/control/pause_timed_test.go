@@ -54,18 +54,16 @@ func onlyPause(t *testing.T, store pauser) inbox.Pause {
 
 // pauseElapse is like orderElapse, and also brings the ends of pauses closer.
 func pauseElapse(t *testing.T, s stores, d time.Duration) {
-	if s.db != nil {
-		by := strconv.FormatInt(d.Microseconds(), 10)
-		if s.work.Dialect().Name == dialect.Postgres.Name {
-			by += " * interval '1 microsecond'"
-		}
-		outboxExec(t, s.db, "UPDATE inbox_schema_pauses SET ends_at = ends_at - "+by)
+	by := strconv.FormatInt(d.Microseconds(), 10)
+	if s.work.Dialect().Name == dialect.Postgres.Name {
+		by += " * interval '1 microsecond'"
 	}
+	outboxExec(t, s.db, "UPDATE inbox_schema_pauses SET ends_at = ends_at - "+by)
 	orderElapse(t, s, d)
 }
 
 func TestF1_LaterEndWins(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		for _, store := range []pauser{s.inbox, s.outbox} {
 			require.False(t, pauseFor(t, store, -time.Second, "in the past"))
 			require.Empty(t, pausedNames(t, store))
@@ -95,7 +93,7 @@ func TestF1_LaterEndWins(t *testing.T) {
 }
 
 func TestF1_ConcurrentPausesKeepTheLatestEnd(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		const callers = 6
 		for round := range 10 {
 			withOperator := round%2 == 1
@@ -123,7 +121,7 @@ func TestF1_ConcurrentPausesKeepTheLatestEnd(t *testing.T) {
 }
 
 func TestF1_TimedPauseFollowsItsTransaction(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		pauseFor(t, s.inbox, time.Hour, "first")
 		before := onlyPause(t, s.inbox)
 
@@ -159,7 +157,7 @@ func TestF1_EndedPauseIsNoPause(t *testing.T) {
 		"Pauses": func(t *testing.T, s stores) { require.Empty(t, pausedNames(t, s.inbox)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				pauseFor(t, s.inbox, time.Hour, "old")
 				pauseElapse(t, s, 2*time.Hour)
 				check(t, s)
@@ -174,7 +172,7 @@ func renameBilling(t *testing.T, s stores) {
 }
 
 func TestF1_AddingServiceKeepsTheEnd(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		pauseFor(t, s.inbox, time.Hour, "")
 
 		renameBilling(t, s)
@@ -187,7 +185,7 @@ func TestF1_AddingServiceKeepsTheEnd(t *testing.T) {
 }
 
 func TestF1_F2_TimedPauseEndsAndIsDeleted(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		publisher := &fake.Publisher{}
@@ -209,11 +207,9 @@ func TestF1_F2_TimedPauseEndsAndIsDeleted(t *testing.T) {
 
 		runs.await(t, 1)
 		awaitPublished(t, publisher, 1)
-		if s.db != nil {
-			testutil.EventuallyEqual(t, "the rows of the pauses", 0, func() int {
-				return outboxCount(t, s.db, "inbox_schema_pauses")
-			})
-		}
+		testutil.EventuallyEqual(t, "the rows of the pauses", 0, func() int {
+			return outboxCount(t, s.db, "inbox_schema_pauses")
+		})
 	})
 }
 
@@ -223,7 +219,7 @@ func TestF1_TimedPauseDoesNotUseUpTheGracePeriod(t *testing.T) {
 		"the pause was deleted":   pauseEnd,
 	} {
 		t.Run(name, func(t *testing.T) {
-			onAllStores(t, func(t *testing.T, s stores) {
+			onSQL(t, func(t *testing.T, s stores) {
 				fail := func() (attempts int) {
 					failure := delivery.Failure{Consumer: "billing", MessageID: "a"}
 					attempts, err := storeapi.InboxOf(s.inbox).Fail(t.Context(), failure, delivery.Details{Grace: time.Hour})
@@ -277,7 +273,7 @@ func withShiftedClock(t *testing.T, files fs.FS, offset time.Duration) fs.FS {
 }
 
 func TestF1_ForgetRejectsATimedPause(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		pauseFor(t, s.inbox, time.Hour, "")
 
 		_, err := forgetProcessed(t.Context(), s, "billing", nil)

@@ -96,7 +96,7 @@ func TestF4_ChangedExpressionIsDetectedAfterAnOutage(t *testing.T) {
 }
 
 func TestF4_RollbackOfServiceAndExpressionRepeatsNoTick(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
 		old := router.Recurring{Name: "job", Cron: "0 1,2 * * *", Topic: "jobs", CatchUp: 7}
 		changed := old
@@ -114,7 +114,7 @@ func TestF4_RollbackOfServiceAndExpressionRepeatsNoTick(t *testing.T) {
 }
 
 func TestF4_ServiceDoesNotAdvanceAScheduleWithOtherTimes(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
 		early := router.Recurring{Name: "job", Cron: "0 2 * * *", Topic: "jobs", CatchUp: 7}
 		late := early
@@ -146,7 +146,7 @@ func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 		schedule router.Recurring
 	}{"expression": {"", later}, "time zone": {"", elsewhere}, "expression and service": {"shop", later}} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				r := newRecurringReplicas(t, s)
 				r.runFor(90*time.Minute, daily)
 				time.Sleep(810 * time.Minute)
@@ -169,7 +169,7 @@ func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 }
 
 func TestF4_ReplicasWithTwoExpressionsSendEachTickOnce(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
 		old := router.Recurring{Name: "job", Cron: "0,20,40 * * * *", Topic: "jobs", CatchUp: 7}
 		changed := old
@@ -244,7 +244,7 @@ func TestF4_UpgradeRepeatsNoTick(t *testing.T) {
 
 // Both names run during a rolling deployment, and have different expressions.
 func TestF4_RenamedServiceSendsASharedTickOnce(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
 		old := router.Recurring{Name: "job", Cron: "0,20 * * * *", Topic: "jobs", CatchUp: 1}
 		changed := old

@@ -94,7 +94,7 @@ func (f recurringFlaky) Stage(ctx context.Context, topic string, messages ...*me
 }
 
 func TestF4_ReplicasSendEachTickOnce(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
 		began := time.Now()
 		r.outbox = recurringFlaky{s.outbox, &atomic.Bool{}}
@@ -140,7 +140,7 @@ func TestF4_MissedTicks(t *testing.T) {
 		{"removed for years", "*/30 * * * * *", 1, 5000 * 24 * time.Hour, "23:59:30 00:00:00", 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				r := newRecurringReplicas(t, s)
 				schedule := router.Recurring{Name: "job", Cron: c.cron, Topic: "jobs", CatchUp: c.catchUp}
 				r.runFor(time.Second, schedule)
@@ -154,7 +154,7 @@ func TestF4_MissedTicks(t *testing.T) {
 }
 
 func TestF4_ChangedExpressionHasNoPastTicks(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
 		stopOld := r.start("", router.Recurring{Name: "job", Cron: "0 1,4 * * *", Topic: "jobs", CatchUp: 1})
 		time.Sleep(150 * time.Minute)
@@ -196,7 +196,7 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 }
 
 func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		imitation := message.NewMessage("d3f91012-f0f5-85b2-8a09-0ca616dc30de", []byte("other")) // has the ID of the second tick
 		imitation.Metadata.Set("watermill-inbox-tick", "2000-01-01T00:02:00Z")
 
@@ -204,7 +204,7 @@ func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
 		schedule := router.Recurring{Name: "job", Cron: "* * * * *", Topic: "jobs", CatchUp: 3}
 		topicPause(t, s, "jobs") // keeps the rows in the outbox
 		r.runFor(time.Second, schedule)
-		_, err := s.outbox.(*outboxstore.Memory).AppendOwn(t.Context(), outboxstore.Envelope{Topic: "jobs", Message: imitation})
+		_, err := s.outbox.(*outboxstore.Store).AppendOwn(t.Context(), outboxstore.Envelope{Topic: "jobs", Message: imitation})
 		require.NoError(t, err)
 		time.Sleep(210 * time.Second)
 		r.runFor(time.Second, schedule)
@@ -217,7 +217,7 @@ func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
 }
 
 func TestF4_InvalidSchedulesAreRejected(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		for want, change := range map[string]func(*router.Recurring){
 			`Recurring[1].Cron "0 0 30 2 *" never fires`:             func(r *router.Recurring) { r.Cron = "0 0 30 2 *" },
 			`Recurring[1].Cron "" has 0 fields`:                      func(r *router.Recurring) { r.Cron = "" },

@@ -94,7 +94,7 @@ func (r *classRig) requireDeadAfter(times int, result func() error) {
 }
 
 func TestC6_UnclassifiedErrorsDoNotUseUpRejections(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		r := newClassRig(t, s)
 		r.attempt(4, timesOut)
 		r.attempt(1, isTooLarge)

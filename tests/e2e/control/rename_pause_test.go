@@ -16,7 +16,7 @@ import (
 )
 
 func TestF1_AddingServiceKeepsAPause(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		broker := newPauseBroker(1)
 		start := func(cfg router.Config) pauseRouter {
@@ -64,7 +64,7 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 // A handler on a GoChannel receives messages while the other handlers are still subscribing.
 func TestF1_AddingServiceKeepsAPauseDuringStartup(t *testing.T) {
 	for _, enabled := range []router.Switch{router.On, router.Off} {
-		inMemory(t, func(t *testing.T, s stores) {
+		onFakeClock(t, func(t *testing.T, s stores) {
 			var runs pauseRuns
 			channel := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 			require.NoError(t, channel.Publish("orders", message.NewMessage("a", nil)))

@@ -38,21 +38,12 @@ func keyInMetadata(msg *message.Message) (tenant, key string) {
 	return msg.Metadata["tenant"], msg.Metadata["key"]
 }
 
-// reuseOperator has the operator's methods that both inbox stores have.
-type reuseOperator interface {
-	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
-	ReadDead(context.Context, int64) (inboxstore.DeadRow, error)
-	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
-	AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error)
-	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
-}
-
 // reuseConsumer is the consumer "billing". Its handler fails permanently for the payload "invalid", and temporarily
 // for "early" while isEarly is set.
 type reuseConsumer struct {
 	t *testing.T
 	stores
-	operator reuseOperator
+	operator *inboxstore.Store
 
 	// These fields apply to the next start.
 	router      router.Config
@@ -72,7 +63,7 @@ func newReuseConsumer(t *testing.T, s stores) *reuseConsumer {
 	return &reuseConsumer{
 		t:        t,
 		stores:   s,
-		operator: s.inbox.(reuseOperator),
+		operator: s.inbox.(*inboxstore.Store),
 		router: router.Config{
 			Inbox:          s.inbox,
 			UnitOfWork:     s.work,
@@ -198,7 +189,7 @@ func (c *reuseConsumer) forbidDeadHook() {
 
 // onReuseConsumers runs a scenario on every store, with a consumer that has not started yet.
 func onReuseConsumers(t *testing.T, run func(*testing.T, *reuseConsumer)) {
-	onAllStores(t, func(t *testing.T, s stores) { run(t, newReuseConsumer(t, s)) })
+	onSQL(t, func(t *testing.T, s stores) { run(t, newReuseConsumer(t, s)) })
 }
 
 var (

@@ -41,7 +41,7 @@ func (f inboxFixture) states(l inbox.Lookup) (states []string) {
 }
 
 func TestB8_F5_ReusedRowsBelongToTheOriginalID(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		audit := f
 		other := f
@@ -98,18 +98,18 @@ func TestB8_F5_ReusedRowsOfAnEarlierRelease(t *testing.T) {
 }
 
 func TestF5_ErasureIncludesReusedRowsBeyondTheLimitOfFind(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		for n := range 101 {
 			f.buryReused(reusedID("m1", n), "m1")
 		}
 		require.Len(t, f.find("m1"), 100)
-		f.erase(inbox.Erasure{MessageID: "m1"}, inbox.EraseResult{Messages: 101, Canceled: 101})
+		f.erase(inbox.Erasure{MessageID: "m1"}, inbox.EraseResult{Messages: 101, Canceled: 101, Errors: 101})
 	})
 }
 
 func TestF5_ErasureCountsMessagesWithAnUnknownTenant(t *testing.T) {
-	cancelOnStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 
 		fromBroker := func(id string, confirmed bool) delivery.Details {
@@ -143,12 +143,11 @@ func TestF5_ErasureCountsMessagesWithAnUnknownTenant(t *testing.T) {
 		f.erase(inbox.Erasure{MessageID: "unknown"}, inbox.EraseResult{Messages: 2, Canceled: 2, Errors: f.errorCount(2, "message_id = 'unknown'")})
 		f.erase(inbox.Erasure{Tenant: "acme"}, inbox.EraseResult{Unattributed: 1})
 
-		if f.db != nil { // the attempt history shows the tenant, so the message is erased instead
-			f.exec(`UPDATE inbox_schema_attempts SET tenant_id = 'acme' WHERE message_id = 'dead'`)
-			f.erase(inbox.Erasure{Tenant: "acme"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1})
-			dead, err := f.store.ListDead(t.Context(), inboxstore.DeadFilter{})
-			require.NoError(t, err)
-			require.Empty(t, dead)
-		}
+		// The attempt history shows the tenant, so the message is erased instead.
+		f.exec(`UPDATE inbox_schema_attempts SET tenant_id = 'acme' WHERE message_id = 'dead'`)
+		f.erase(inbox.Erasure{Tenant: "acme"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1})
+		dead, err := f.store.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Empty(t, dead)
 	})
 }

@@ -328,7 +328,7 @@ func TestF7_UnreadablePausesDelayMessagesButStopNoProcess(t *testing.T) {
 
 		// Any pause expires the caches of this process, so the router must read the pauses for the next messages.
 		outboxExec(t, d.DB, "ALTER TABLE inbox_schema_pauses RENAME TO hidden")
-		_, err = memoryStores(t).inbox.Pause(t.Context(), inbox.Pause{Name: "other"})
+		_, err = privateStores(t).inbox.Pause(t.Context(), inbox.Pause{Name: "other"})
 		require.NoError(t, err)
 		testutil.Eventually(t, "a failed claim", func() bool { return log.Has("error", "outbox_claim_failed") }, testutil.Showing(log.String))
 		broker.Send("a")
@@ -371,22 +371,5 @@ func TestA27_RouterStartsOnAReadOnlyDatabase(t *testing.T) {
 		s := storesOf(readOnly)
 
 		require.NoError(t, startupError(t, router.Config{Inbox: s.inbox, Outbox: s.outbox}))
-	})
-}
-
-func TestA27_StoreInMemoryNeedsNoTables(t *testing.T) {
-	onNewDatabases(t, []string{"sqlite"}, func(t *testing.T, d *harness.Database) {
-		s := storesOf(d)
-		outboxExec(t, d.DB, "DROP TABLE inbox_messages")
-		require.NoError(t, startupError(t, router.Config{Inbox: inboxstore.NewMemory(s.work), Outbox: s.outbox}))
-
-		outboxExec(t, d.DB, "DROP TABLE inbox_schema")
-		outbox := outboxstore.NewMemory(s.work)
-		require.NoError(t, startupError(t, router.Config{Inbox: inboxstore.NewMemory(s.work), Outbox: outbox}))
-
-		publisher := &fake.Publisher{}
-		topicAppend(t, stores{work: s.work, outbox: outbox}, "invoices", "", "a")
-		topicRun(t, topicForwarder(t, outbox, publisher, outboxstore.ForwarderConfig{}).Run)
-		awaitPublished(t, publisher, 1)
 	})
 }

@@ -37,7 +37,7 @@ func storePaused(t *testing.T, s stores, mode string) (second func() inbox.Findi
 }
 
 func TestPausedBacklogIsNotBlocked(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		second := storePaused(t, s, "overtaking")
 		check := func(state string) {
 			f := second()
@@ -50,11 +50,7 @@ func TestPausedBacklogIsNotBlocked(t *testing.T) {
 		pauseEnd(t, s)
 		check("pending")
 
-		store, isSQL := s.inbox.(*inboxstore.Store)
-		if !isSQL {
-			return
-		}
-
+		store := s.inbox.(*inboxstore.Store)
 		seq := second().Seq
 		row, err := store.ReadWaiting(t.Context(), seq)
 		require.NoError(t, err)
@@ -71,7 +67,7 @@ func TestPausedBacklogIsNotBlocked(t *testing.T) {
 }
 
 func TestPausedMessageOfAnOrderedTopicNamesNoKey(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := storePaused(t, s, "ordered")()
 		assert.Equal(t, "paused", f.StateName())
 		assert.NotContains(t, f.String(), "ordering key")

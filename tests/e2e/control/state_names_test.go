@@ -20,7 +20,7 @@ func requireStateNames(t *testing.T, find func(id string) []inbox.Finding, want 
 }
 
 func TestFindNamesBlockedAndPausedMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.accept("first", "a", 0)
 		f.accept("second", "a", 0)

@@ -96,7 +96,7 @@ type topicOpaque struct {
 }
 
 func TestF2_RunOnceSkipsPausedTopics(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		topicAppend(t, s, "orders.eu", "", topicIDs("order", 30)...)
 		topicPause(t, s, "orders.*")
 
@@ -125,7 +125,7 @@ func TestF2_RunOnceSkipsPausedTopics(t *testing.T) {
 }
 
 func TestF2_ClaimedRowsAreReleasedWithoutAnAttempt(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		topicAppend(t, s, "mail", "k", "first")
 		topicAppend(t, s, "orders", "k", "paused")
 		topicAppend(t, s, "mail", "k", "behind")
@@ -203,7 +203,7 @@ func (r *topicRemote) Pauses(context.Context) ([]inbox.Pause, error) {
 func TestF2_PauseAndResumeTakeEffectWithinFiveSeconds(t *testing.T) {
 	for _, name := range []string{"single", "groups", "unreadable"} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(t *testing.T, s stores) {
+			onFakeClock(t, func(t *testing.T, s stores) {
 				const total = 600
 				topicAppend(t, s, "orders", "", topicIDs("order", total)...)
 				source := &topicRemote{Source: s.outbox}
@@ -239,7 +239,7 @@ func TestF2_PauseAndResumeTakeEffectWithinFiveSeconds(t *testing.T) {
 }
 
 func TestF2_SlowPauseQueryIsNotRepeatedForEachMessage(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		topicAppend(t, s, "orders", "", topicIDs("order", 20)...)
 		source := &topicRemote{Source: s.outbox, latency: 3 * time.Second}
 		n, err := topicForwarder(t, source, &fake.Publisher{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
@@ -250,7 +250,7 @@ func TestF2_SlowPauseQueryIsNotRepeatedForEachMessage(t *testing.T) {
 }
 
 func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
-	inMemory(t, func(t *testing.T, s stores) {
+	onFakeClock(t, func(t *testing.T, s stores) {
 		broker := &fake.Publisher{}
 		reader := sdkmetric.NewManualReader()
 		topicPause(t, s, "orders.eu")
