@@ -12,7 +12,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var errInjected = errors.New("injected failure")
@@ -53,13 +52,12 @@ type tenantKey struct{}
 
 // application holds the handler and the middleware. Its state survives restarts.
 type application struct {
-	cfg     config
-	durable bool
-	active  atomic.Int32 // tries in progress
-	gate    atomic.Pointer[gate]
-	inside  atomic.Pointer[message.NoPublishHandlerFunc] // an extra step of the handler
-	lease   sync.Mutex
-	outbox  message.Publisher // for receipts
+	cfg    config
+	active atomic.Int32 // tries in progress
+	gate   atomic.Pointer[gate]
+	inside atomic.Pointer[message.NoPublishHandlerFunc] // an extra step of the handler
+	lease  sync.Mutex
+	outbox message.Publisher // for receipts
 
 	mu     sync.Mutex
 	faults map[string]fault
@@ -202,13 +200,10 @@ func (a *application) batchHandler(topic string) middleware.BatchFunc {
 }
 
 func (a *application) write(ctx context.Context, run int) error {
-	switch {
-	case a.cfg.Mode == "leased":
+	if a.cfg.Mode == "leased" {
 		return nil
-	case a.durable:
-		return writeEffect(ctx, run)
 	}
-	return uow.AfterCommit(ctx, func() { a.commit(run) })
+	return writeEffect(ctx, run)
 }
 
 // commit marks runs as committed. The number ^n stands for run n of the dead hook.

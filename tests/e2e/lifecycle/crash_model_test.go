@@ -36,7 +36,7 @@ import (
 // crash, shut down and fail. A crash is a claim whose lease expires. Its cause is a message of another consumer,
 // so it says nothing about the model's messages.
 func TestB17_CrashesMatchModel(t *testing.T) {
-	for _, engine := range engines[1:] { // the memory store does not survive a crash
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 

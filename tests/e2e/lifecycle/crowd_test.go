@@ -131,7 +131,7 @@ func (m *machine) useBothQueues(t *rapid.T) {
 func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 	t.Parallel()
 
-	for _, engine := range engines[1:] {
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 

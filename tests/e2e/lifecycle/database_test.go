@@ -29,13 +29,9 @@ type database struct {
 	proxy  *proxytest.Proxy // set for the engine "proxied postgres"
 }
 
-// openDatabase borrows a database. It returns nil for the memory store.
+// openDatabase borrows a database.
 func openDatabase(t *testing.T, engine string) *database {
-	switch engine {
-	case "memory":
-		return nil
-
-	case "proxied postgres":
+	if engine == "proxied postgres" {
 		direct := databases.Borrow(t, "postgres")
 		proxy, dsn := proxytest.NewURL(t, direct.DSN)
 		proxied := databases.Open(t, "postgres", dsn)

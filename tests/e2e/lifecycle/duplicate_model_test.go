@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 const (
@@ -35,7 +34,7 @@ const (
 func TestB6_DuplicatesMatchModel(t *testing.T) {
 	t.Parallel()
 
-	for _, engine := range []string{"memory", "sqlite", "postgres", "mariadb"} {
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			db := openDatabase(t, engine)
 			counts := coverage{}
@@ -81,12 +80,8 @@ func checkDuplicates(t *rapid.T, db *database, counts coverage) {
 
 // payment is a service that receives copies of one message.
 type payment struct {
-	t     *rapid.T
-	store interface {
-		router.Inbox
-		Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
-		Reschedule(context.Context, string, string, time.Time) (inbox.ChangeResult, error)
-	}
+	t          *rapid.T
+	store      *inboxstore.Store
 	broker     *broker
 	oneAtATime bool         // a copy that meets a lease would wait for seconds
 	result     atomic.Value // the runResult of every run
@@ -95,11 +90,8 @@ type payment struct {
 
 func startPayment(t *rapid.T, db *database, maxAttempts int) *payment {
 	mode := pick(t, "transactional", "shared", "batch", "leased")
-	p := &payment{t: t, store: inboxstore.NewMemory(uow.NewMemory()), broker: newBroker()}
-	if db != nil {
-		require.NoError(t, db.clear())
-		p.store = db.inbox
-	}
+	require.NoError(t, db.clear())
+	p := &payment{t: t, store: db.inbox, broker: newBroker()}
 
 	retry := router.Retry{Tries: 1, MaxAttempts: maxAttempts, Pauses: []time.Duration{time.Hour}, Aside: router.On}
 	var own router.SubscriberConfig

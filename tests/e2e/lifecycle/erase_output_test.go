@@ -1,7 +1,6 @@
 package lifecycle_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -11,17 +10,12 @@ import (
 
 // outboxData returns the payloads and metadata in the outbox.
 func (m *machine) outboxData() string {
-	store := m.sys.outbox.(interface {
-		List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
-		Read(context.Context, int64) (outboxstore.Row, error)
-	})
-
-	rows, err := store.List(m.ctx, outboxstore.Filter{State: outboxstore.Forwarded, Limit: outboxstore.MaxPage})
+	rows, err := m.sys.outbox.List(m.ctx, outboxstore.Filter{State: outboxstore.Forwarded, Limit: outboxstore.MaxPage})
 	m.must(err)
 
 	var text strings.Builder
 	for _, row := range rows {
-		row, err = store.Read(m.ctx, row.Seq)
+		row, err = m.sys.outbox.Read(m.ctx, row.Seq)
 		m.must(err)
 		text.WriteString(textOf(row))
 	}

@@ -11,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -66,45 +65,15 @@ func (db *database) dumpTable(table string) (string, error) {
 	return text.String(), rows.Err()
 }
 
-// inboxData returns the inbox's data by place. For the memory store, that is the data that its methods return.
-func (m *machine) inboxData() map[string]string {
-	if m.sys.db != nil {
-		texts, err := m.sys.db.dump("inbox_")
-		m.must(err)
-		return texts
-	}
-
-	texts := map[string]string{}
-	dead, err := m.sys.inbox.ListDead(m.ctx, inboxstore.DeadFilter{})
-	m.must(err)
-
-	for _, row := range dead {
-		texts["ListDead"] += textOfEnvelope(row.Envelope)
-	}
-
-	for _, r := range m.model.records {
-		found, err := m.sys.inbox.Find(m.ctx, inboxstore.Lookup{MessageID: r.id})
-		m.must(err)
-
-		for _, f := range found {
-			texts["Find"] += f.LastError
-			if f.State == inbox.StateEdited {
-				original, err := m.sys.inbox.ReadEdited(m.ctx, f.Seq)
-				m.must(err)
-				texts["ReadEdited"] += textOfEnvelope(original.Envelope)
-			}
-		}
-	}
-
-	return texts
-}
-
 func (m *machine) checkNoData(records []*record) error {
 	if len(records) == 0 {
 		return nil
 	}
 
-	for place, text := range m.inboxData() {
+	tables, err := m.sys.db.dump("inbox_")
+	m.must(err)
+
+	for place, text := range tables {
 		for _, r := range records {
 			if hasMarker(text, r.id) {
 				return fmt.Errorf("erased: %s has data of %s:\n%s", place, r.id, text)

@@ -17,14 +17,10 @@ import (
 
 // checkFlawedSequence runs a sequence that the default run of the model may not draw.
 func checkFlawedSequence(t *testing.T, sequence func(*flawedMachine), orders ...*order) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			db := openDatabase(t, engine)
-			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-				sequence(newFlawedMachine(t, db, drawFlawedConfig(t), coverage{}, orders...))
-			})
-		})
-	}
+	db := openDatabase(t, "sqlite")
+	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
+		sequence(newFlawedMachine(t, db, drawFlawedConfig(t), coverage{}, orders...))
+	})
 }
 
 func TestF5_ErasureFindsTheRowOfAPartlyFailedReplay(t *testing.T) {
@@ -122,28 +118,20 @@ func TestA19_OutageAfterTheCommitKeepsAMiddlewaresFailure(t *testing.T) {
 }
 
 func TestA28_ShutdownAfterTheCommitKeepsAMiddlewaresFailure(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			s, _ := acceptUntilFailure(t, openDatabase(t, engine), time.Millisecond, watermill.NopLogger{})
+	s, _ := acceptUntilFailure(t, openDatabase(t, "sqlite"), time.Millisecond, watermill.NopLogger{})
 
-			_ = s.stop() // reports that the delivery has exceeded CloseTimeout
+	_ = s.stop() // reports that the delivery has exceeded CloseTimeout
 
-			require.NoError(t, s.await(t.Context(), deadAfterCommitState))
-		})
-	}
+	require.NoError(t, s.await(t.Context(), deadAfterCommitState))
 }
 
 func TestF5_FailureAfterTheCommitStoresNoErasedMessage(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			s, resume := acceptUntilFailure(t, openDatabase(t, engine), *timeout, watermill.NopLogger{})
+	s, resume := acceptUntilFailure(t, openDatabase(t, "sqlite"), *timeout, watermill.NopLogger{})
 
-			_, err := s.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "o"})
-			require.NoError(t, err)
-			resume()
-			require.NoError(t, s.stop()) // waits for the delivery
+	_, err := s.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "o"})
+	require.NoError(t, err)
+	resume()
+	require.NoError(t, s.stop()) // waits for the delivery
 
-			require.NoError(t, s.await(t.Context(), processedState))
-		})
-	}
+	require.NoError(t, s.await(t.Context(), processedState))
 }

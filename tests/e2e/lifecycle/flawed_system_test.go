@@ -226,18 +226,11 @@ func (p flawedProgram) handleBatch(ctx context.Context, batch []*message.Message
 
 func (s *flawedSystem) write(ctx context.Context, msg *message.Message, write string) error {
 	text := idOf(msg) + " " + write
-	commit := func() {
+	if s.cfg.Mode == "leased" {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.committed = append(s.committed, text)
-	}
-
-	if s.cfg.Mode == "leased" {
-		commit()
 		return nil
-	}
-	if s.db == nil {
-		return uow.AfterCommit(ctx, commit)
 	}
 
 	s.mu.Lock()
@@ -423,10 +416,8 @@ func (s *flawedSystem) observe(ctx context.Context) (state flawedState, _ error)
 	}
 
 	var committed []int
-	if s.db != nil {
-		if err := s.db.SelectContext(ctx, &committed, "SELECT run FROM effects"); err != nil {
-			return state, err
-		}
+	if err := s.db.SelectContext(ctx, &committed, "SELECT run FROM effects"); err != nil {
+		return state, err
 	}
 
 	s.mu.Lock()

@@ -30,11 +30,11 @@ func TestA28_B14_FlawedProgramsMatchModel(t *testing.T) {
 			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				cfg := drawFlawedConfig(t)
-				newFlawedMachine(t, db, cfg, counts, drawOrders(t, flawsOf(cfg, db))...).run()
+				newFlawedMachine(t, db, cfg, counts, drawOrders(t, flawsOf(cfg))...).run()
 			})
 
 			required := []string{"deliver", "deliver in a pause", "accept", "restart", "purge", "replay", "replay all", "discard", "cancel", "erase"}
-			for _, f := range flawsOf(flawedConfig{Mode: "transactional"}, db) {
+			for _, f := range flawsOf(flawedConfig{Mode: "transactional"}) {
 				required = append(required, string(f))
 			}
 
@@ -73,14 +73,14 @@ func drawOrders(t *rapid.T, flaws []flaw) (orders []*order) {
 }
 
 // flawsOf returns the flaws that a program can have.
-func flawsOf(cfg flawedConfig, db *database) []flaw {
+func flawsOf(cfg flawedConfig) []flaw {
 	flaws := []flaw{noFlaw, changesID, fillsID, splits, splitsKeepingID, ignoresEarlyError, failsAfterCommit}
 	if cfg.Mode == "leased" { // its handler has no transaction
 		return flaws
 	}
 
 	flaws = append(flaws, ignoresLateError)
-	if db != nil && cfg.Mode != "shared" { // PostgreSQL rejects the commit of a shared transaction
+	if cfg.Mode != "shared" { // PostgreSQL rejects the commit of a shared transaction
 		flaws = append(flaws, commitsAndFails)
 	}
 
@@ -100,9 +100,7 @@ func newFlawedMachine(t *rapid.T, db *database, cfg flawedConfig, counts coverag
 	m := &flawedMachine{t: t, sys: newFlawedSystem(cfg, db, orders...), model: newFlawedModel(counts), counts: counts}
 	t.Cleanup(func() { require.NoError(t, m.sys.stop()) })
 
-	if db != nil {
-		require.NoError(t, db.clear())
-	}
+	require.NoError(t, db.clear())
 	require.NoError(t, m.sys.start(false))
 
 	return m

@@ -72,10 +72,8 @@ func (m *machine) forget(t *rapid.T) call {
 		_, err := m.sys.outbox.Purge(m.ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 		m.must(err)
 
-		if m.sys.db != nil {
-			_, err := m.sys.db.Exec("DELETE FROM inbox_schema_routers") // a heartbeat would take 25 s to expire
-			m.must(err)
-		}
+		_, err = m.sys.db.Exec("DELETE FROM inbox_schema_routers") // a heartbeat would take 25 s to expire
+		m.must(err)
 
 		for _, name := range names {
 			m.await("ForgetProcessed to succeed for "+name, func() error { // a lease can outlast its process

@@ -8,7 +8,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // hookRun is one call of the dead hook.
@@ -35,11 +34,7 @@ func (a *application) deadHook() middleware.DeadHook {
 		a.mu.Unlock()
 
 		// The hook writes before it fails, so that a missing rollback shows as an effect.
-		if a.durable {
-			err = writeEffect(ctx, ^n)
-		} else {
-			err = uow.AfterCommit(ctx, func() { a.commit(^n) })
-		}
+		err = writeEffect(ctx, ^n)
 		if err == nil && fails {
 			return failure(id)
 		}

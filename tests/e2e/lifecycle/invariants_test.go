@@ -88,9 +88,6 @@ func (m *model) checkIdle(s snapshot) error {
 			first := m.record(head.id)
 			second := m.record(due.id)
 			ahead := head.seq < due.seq
-			if m.inMemory { // accepted messages and retries are numbered separately
-				ahead = !first.open || !second.open || first.position.from <= second.position.to
-			}
 			behindOriginal := due.extra && first == second && first.order != ""
 			return head.backoff && ahead && (behindOriginal || m.sameQueue(first, second)) && !m.mustYield(head, due, s)
 		}

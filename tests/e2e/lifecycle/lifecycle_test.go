@@ -28,7 +28,7 @@ const defaultSequences, defaultSteps = 10, 12
 // defaultRun is set unless a flag or a variable selects the seed or the number of sequences.
 var defaultRun bool
 
-var engines = []string{"memory", "sqlite", "postgres", "mariadb"}
+var engines = []string{"sqlite", "postgres", "mariadb"}
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -46,12 +46,7 @@ func TestLifecycleMatchesModel(t *testing.T) {
 				newMachine(t, drawConfig(t), db, counts).run(t)
 			})
 
-			required := requiredControls()
-			if db != nil {
-				required = append(required, "poll", "a pause reaches its end")
-			}
-
-			counts.require(t, required...)
+			counts.require(t, append(requiredControls(), "poll", "a pause reaches its end")...)
 		})
 	}
 }

@@ -32,15 +32,13 @@ func newMachine(t *rapid.T, cfg config, db *database, counts coverage) *machine 
 	m.sys = newSystem(&m.cfg, db)
 
 	m.model = &model{
-		cfg: &m.cfg, inMemory: db == nil, now: span{1, stepLength},
+		cfg: &m.cfg, now: span{1, stepLength},
 		handled: map[identity]bool{}, covered: map[identity]bool{}, compensated: map[identity]bool{}, applied: map[int]bool{},
 		withdrawn: map[identity]bool{}, paused: map[string]bool{}, pauseEnds: map[string]pauseEnd{},
 	}
 
 	m.logf("config: %s", describe(m.cfg))
-	if db != nil {
-		m.must(db.clear())
-	}
+	m.must(db.clear())
 	t.Cleanup(func() { m.must(m.sys.stop()) })
 
 	m.must(m.sys.start())
@@ -54,9 +52,7 @@ func (m *machine) run(t *rapid.T) {
 		m.apply(t, m.control)
 	}
 
-	if m.sys.db != nil { // the memory store has no poll
-		m.apply(t, m.downtime)
-	}
+	m.apply(t, m.downtime)
 
 	m.drain()
 	m.eraseOutput()

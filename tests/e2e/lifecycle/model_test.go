@@ -4,9 +4,8 @@ import "slices"
 
 // model tracks what the inbox owes for each message. It does not predict states: invariants_test.go checks the observed ones.
 type model struct {
-	cfg      *config
-	inMemory bool
-	records  []*record
+	cfg     *config
+	records []*record
 	// handled has the ids and idempotency keys that had an effect since the last purge. They must not have another effect.
 	handled map[identity]bool
 	// covered has the ids and keys that ever had an effect or are stored under the former consumer name. They may be skipped.

@@ -107,9 +107,6 @@ func (m *machine) newRecord(t *rapid.T, e event) *record {
 
 	if m.cfg.DeadHook && oneIn(t, 2) {
 		calls := pick(t, 1, 2, -1)
-		if m.sys.db == nil { // the memory store retries without RetryNow, so it would never be idle
-			calls = max(calls, 1)
-		}
 		m.sys.app.setHookFault(r.id, calls)
 		m.logf("fail the hook of %s (calls: %d)", r.id, calls)
 	}
@@ -255,7 +252,7 @@ func (m *machine) retryRows(selected rows) call {
 	for _, row := range selected {
 		m.model.record(row.id).scheduled = false
 	}
-	return m.change("retry", selected, m.sys.sql.RetryNow)
+	return m.change("retry", selected, m.sys.inbox.RetryNow)
 }
 
 func (m *machine) giveUp(t *rapid.T) call {
@@ -264,7 +261,7 @@ func (m *machine) giveUp(t *rapid.T) call {
 	for _, row := range selected {
 		m.model.record(row.id).givenUp = true
 	}
-	return m.change("give up", selected, m.sys.sql.GiveUp)
+	return m.change("give up", selected, m.sys.inbox.GiveUp)
 }
 
 func (m *machine) replay(t *rapid.T) call { return m.replayRows(oneOrAll(t, m.last.dead)) }
@@ -349,8 +346,7 @@ func (m *machine) awaitEmptyOutbox() {
 func awaitClockTick() { time.Sleep(1100 * time.Microsecond) }
 
 func (m *machine) restart(t *rapid.T) call {
-	// The memory store does not support former consumer names.
-	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && oneIn(t, 2)
+	setService := !m.cfg.Service && !m.cfg.Chain && oneIn(t, 2)
 	m.logf("restart (set Service: %t)", setService)
 
 	return func() error {

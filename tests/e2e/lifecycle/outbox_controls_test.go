@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var outboxControls = map[string]func(*controlledOutbox, *rapid.T){
@@ -41,11 +40,8 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 			db := openDatabase(t, engine)
 			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-				m := &controlledOutbox{outboxMachine{store: outboxstore.NewMemory(uow.NewMemory()), maxRejections: pick(t, 1, 2)}, db, counts, map[string]time.Duration{}}
-				if db != nil {
-					require.NoError(t, db.clear())
-					m.store = db.outbox
-				}
+				require.NoError(t, db.clear())
+				m := &controlledOutbox{outboxMachine{store: db.outbox, maxRejections: pick(t, 1, 2)}, db, counts, map[string]time.Duration{}}
 
 				if engine == "postgres" && oneIn(t, 2) {
 					m.commitLate(t)
@@ -79,10 +75,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 				m.drain(t)
 			})
 
-			required := slices.Concat(names, delaySources, delayWriters, []string{"in time", "too late", "append a conflict", "append a duplicate"})
-			if db != nil {
-				required = append(required, "a pause reaches its end")
-			}
+			required := slices.Concat(names, delaySources, delayWriters, []string{"in time", "too late", "append a conflict", "append a duplicate", "a pause reaches its end"})
 			if engine == "postgres" {
 				required = append(required, "below the key mark")
 			}
@@ -94,7 +87,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 
 type controlledOutbox struct {
 	outboxMachine
-	db           *database // nil for the memory store
+	db           *database
 	counts       coverage
 	pauseLengths map[string]time.Duration // by the name of the pause
 }
@@ -292,7 +285,7 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 		}
 	}
 
-	if m.db == nil || !slices.ContainsFunc(m.rows, func(r *outboxRow) bool { return r.erased }) {
+	if !slices.ContainsFunc(m.rows, func(r *outboxRow) bool { return r.erased }) {
 		return
 	}
 

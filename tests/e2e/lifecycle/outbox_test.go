@@ -17,9 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // outboxBackoff is the forwarder's only delay. It is long, so that the default limit for
@@ -34,35 +32,28 @@ var (
 // TestC6_C7_OutboxMatchesModel checks when publish errors make an outbox message dead, and that the
 // message blocks its ordering key until then.
 func TestC6_C7_OutboxMatchesModel(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			db := openDatabase(t, engine)
-			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-				m := &outboxMachine{store: outboxstore.NewMemory(uow.NewMemory()), maxRejections: pick(t, 0, 0, 0, 3)}
-				if db != nil {
-					require.NoError(t, db.clear())
-					m.store = db.outbox
-				}
+	db := openDatabase(t, "sqlite")
+	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
+		require.NoError(t, db.clear())
+		m := &outboxMachine{store: db.outbox, maxRejections: pick(t, 0, 0, 0, 3)}
 
-				for range 2 + index(t, 3) {
-					m.add(t, pick(t, "a", "a", "b", ""), pick(t, nil, errUnknown, errUnknown, errTooLarge))
-				}
+		for range 2 + index(t, 3) {
+			m.add(t, pick(t, "a", "a", "b", ""), pick(t, nil, errUnknown, errUnknown, errTooLarge))
+		}
 
-				for slices.ContainsFunc(m.rows, (*outboxRow).pending) {
-					if oneIn(t, 12) {
-						pick(t, m.rows...).fault = pick(t, nil, errUnknown, errTooLarge)
-					}
-					if !oneIn(t, 8) {
-						m.add(t, "", nil) // a healthy message shows that the broker is up
-					}
+		for slices.ContainsFunc(m.rows, (*outboxRow).pending) {
+			if oneIn(t, 12) {
+				pick(t, m.rows...).fault = pick(t, nil, errUnknown, errTooLarge)
+			}
+			if !oneIn(t, 8) {
+				m.add(t, "", nil) // a healthy message shows that the broker is up
+			}
 
-					m.runOnce(t)
-				}
+			m.runOnce(t)
+		}
 
-				m.compare(t) // once is enough, because rows keep their final state and their count of rejections
-			})
-		})
-	}
+		m.compare(t) // once is enough, because rows keep their final state and their count of rejections
+	})
 }
 
 type outboxRow struct {
@@ -86,20 +77,9 @@ func (r *outboxRow) pending() bool { return r.state == outboxstore.Pending }
 
 func (r *outboxRow) scheduled() bool { return inBackoff(r.due) }
 
-type modeledOutbox interface {
-	router.Outbox
-	Publisher(...outboxstore.PublisherConfig) message.Publisher
-	Append(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
-	AppendOwn(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
-	List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
-	Read(context.Context, int64) (outboxstore.Row, error)
-	Requeue(context.Context, ...int64) (outboxstore.Changed, error)
-	controlledStore
-}
-
 // outboxMachine holds an outbox and its model. It is also the forwarder's publisher.
 type outboxMachine struct {
-	store         modeledOutbox
+	store         *outboxstore.Store
 	maxRejections int
 	rows          []*outboxRow
 	pauses        []string

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A phase starts tickOffset after a multiple of tickUnit, so no tick coincides with it or is exactly a minute late. The offset also
@@ -44,8 +44,7 @@ type tickPlan struct {
 	Phases  []phase
 }
 
-// TestF4_RecurringMatchesModel starts and stops replicas on the fake clock, and changes their service name and expression. It uses
-// the memory store, because the ticks of an SQL store follow the database's clock.
+// TestF4_RecurringMatchesModel starts and stops replicas on the fake clock, and changes their service name and expression.
 func TestF4_RecurringMatchesModel(t *testing.T) {
 	counts := coverage{}
 	rapid.Check(harness.WithoutDrawLog(t), func(rt *rapid.T) {
@@ -145,7 +144,7 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 
 // run is the system's counterpart of predict. Published rows are deleted, so the outbox cannot hide a tick that is appended twice.
 func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
-	outbox := outboxstore.NewMemory(uow.NewMemory())
+	outbox := outboxstore.New(testdb.New(t).Work)
 	midnight := time.Now() // the start of the fake clock
 	time.Sleep(tickOffset)
 

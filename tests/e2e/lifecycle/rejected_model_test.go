@@ -32,9 +32,7 @@ func TestB14_RejectedDuplicatesMatchModel(t *testing.T) {
 			db := openDatabase(t, engine)
 			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-				if db != nil {
-					require.NoError(t, db.clear())
-				}
+				require.NoError(t, db.clear())
 
 				m := &rejectMachine{
 					rejectModel: rejectModel{dead: map[string]string{}, refunds: map[string]string{}, counts: counts},

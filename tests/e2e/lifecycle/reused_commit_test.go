@@ -22,7 +22,7 @@ import (
 
 // A middleware sees the rows that a crash directly after the commit would leave.
 func TestA27_DeadMessageOutlastsTheCommitOfItsID(t *testing.T) {
-	for _, engine := range engines[1:] {
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			db := openDatabase(t, engine)
 			for mode, cfg := range map[string]router.SubscriberConfig{

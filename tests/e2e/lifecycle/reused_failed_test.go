@@ -108,15 +108,15 @@ func (m *failedIDMachine) discard(row *listedMessage) {
 	m.t.Log("discard", row)
 	delete(m.owed, row.sentMessage)
 
-	_, err := m.sys.sql.DiscardDead(m.t.Context(), row.seq)
+	_, err := m.sys.inbox.DiscardDead(m.t.Context(), row.seq)
 	require.NoError(m.t, err)
 }
 
 func (m *failedIDMachine) runAgain(row *listedMessage) {
 	m.t.Log("run again", row)
-	apply := m.sys.sql.RetryNow
+	apply := m.sys.inbox.RetryNow
 	if row.dead() {
-		apply = m.sys.sql.ReplayDead
+		apply = m.sys.inbox.ReplayDead
 	}
 
 	_, err := apply(m.t.Context(), row.seq)

@@ -112,10 +112,6 @@ func (m *reuseMachine) note(name string, details ...any) {
 // drawResult sets the result of the handler's next runs.
 func (m *reuseMachine) drawResult() runResult {
 	result := pick(m.t, runSucceeds, runPermanent, runPermanent, runPermanent, runFails, runFails)
-	if result == runFails && m.sys.sql == nil { // the memory store has no RetryNow
-		result = runPermanent
-	}
-
 	m.sys.setResult(result)
 	return result
 }
@@ -175,7 +171,7 @@ func (m *reuseMachine) retry() {
 	m.note("retry", k, result)
 	m.model.retry(k, result)
 
-	changed, err := m.sys.sql.RetryNow(m.t.Context(), seq)
+	changed, err := m.sys.inbox.RetryNow(m.t.Context(), seq)
 	require.NoError(m.t, err)
 	require.Equal(m.t, 1, changed.Changed)
 }

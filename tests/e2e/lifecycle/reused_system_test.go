@@ -57,9 +57,7 @@ type reuseSystem struct {
 
 func startReuseSystem(t reuseTest, db *database, cfg reuseConfig) *reuseSystem {
 	t.Logf("config: %s", describe(cfg))
-	if db != nil {
-		require.NoError(t, db.clear())
-	}
+	require.NoError(t, db.clear())
 
 	s := &reuseSystem{system: newSystem(&config{}, db), t: t, cfg: cfg}
 	t.Cleanup(func() { require.NoError(t, s.stop()) })
@@ -185,15 +183,13 @@ func (s *reuseSystem) listFailed(t require.TestingT) (listed []*listedMessage) {
 
 	s.requireIdle(t)
 
-	if s.sql != nil {
-		waiting, err := s.sql.ListWaiting(ctx, inboxstore.DeadFilter{Consumer: reuseConsumer})
-		require.NoError(t, err)
+	waiting, err := s.inbox.ListWaiting(ctx, inboxstore.DeadFilter{Consumer: reuseConsumer})
+	require.NoError(t, err)
 
-		for _, w := range waiting {
-			row, err := s.sql.ReadWaiting(ctx, w.Seq)
-			require.NoError(t, err)
-			add(row.Seq, inbox.StateWaiting, row.Envelope.Message, row.LastError)
-		}
+	for _, w := range waiting {
+		row, err := s.inbox.ReadWaiting(ctx, w.Seq)
+		require.NoError(t, err)
+		add(row.Seq, inbox.StateWaiting, row.Envelope.Message, row.LastError)
 	}
 
 	dead, err := s.inbox.ListDead(ctx, inboxstore.DeadFilter{Consumer: reuseConsumer})
@@ -210,13 +206,6 @@ func (s *reuseSystem) listFailed(t require.TestingT) (listed []*listedMessage) {
 
 // requireIdle fails t if a message is due or running. It reads the table, because the lists omit a redundant retry.
 func (s *reuseSystem) requireIdle(t require.TestingT) {
-	if s.db == nil {
-		stored, err := s.inbox.Stored(s.t.Context(), reuseConsumer)
-		require.NoError(t, err)
-		require.Zero(t, stored.Accepted+stored.Leased+stored.Waiting)
-		return
-	}
-
 	var busy []string
 	query := s.db.Rebind("SELECT message_id FROM inbox_stored WHERE consumer IN (?, ?) AND (state = 'leased' OR state = 'accepted' AND due_at < ?)")
 	require.NoError(t, s.db.Select(&busy, query, reuseConsumer, rowformat.RetryQueue(reuseConsumer), s.db.sqlTime(time.Minute)))

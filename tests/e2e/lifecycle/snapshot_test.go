@@ -83,13 +83,11 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 
 	snap.busy = snap.busy || s.app.active.Load() > 0
 
-	if s.db != nil {
-		var committed []int
-		if err := s.db.SelectContext(ctx, &committed, "SELECT run FROM effects"); err != nil {
-			return snap, err
-		}
-		s.app.commit(committed...)
+	var committed []int
+	if err := s.db.SelectContext(ctx, &committed, "SELECT run FROM effects"); err != nil {
+		return snap, err
 	}
+	s.app.commit(committed...)
 
 	snap.output = s.output.counts()
 	snap.deadLetters = s.deadLetters.counts()
@@ -104,16 +102,14 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 }
 
 func (s *system) list(ctx context.Context, consumers []string, snap *snapshot) error {
-	if s.sql != nil {
-		waiting, err := s.sql.ListWaiting(ctx, inboxstore.DeadFilter{})
-		if err != nil {
-			return err
-		}
+	waiting, err := s.inbox.ListWaiting(ctx, inboxstore.DeadFilter{})
+	if err != nil {
+		return err
+	}
 
-		for _, w := range waiting {
-			if slices.Contains(consumers, w.Consumer) {
-				snap.waiting = append(snap.waiting, row{id: idOf(w.Envelope.Message), seq: w.Seq, backoff: inBackoff(w.Envelope.DueAt), extra: strings.Contains(w.Envelope.Message.UUID, "#")})
-			}
+	for _, w := range waiting {
+		if slices.Contains(consumers, w.Consumer) {
+			snap.waiting = append(snap.waiting, row{id: idOf(w.Envelope.Message), seq: w.Seq, backoff: inBackoff(w.Envelope.DueAt), extra: strings.Contains(w.Envelope.Message.UUID, "#")})
 		}
 	}
 
