@@ -29,6 +29,8 @@
 //     concurrency across replicas.
 //   - [github.com/watermill-inbox/watermill-inbox/router/routertest] runs handlers in tests,
 //     without a broker and without waiting.
+//   - [github.com/watermill-inbox/watermill-inbox/testdb] gives a test a private SQLite database
+//     for the stores, also under synctest.
 //   - [github.com/watermill-inbox/watermill-inbox/console] is a web console for inspecting and
 //     replaying messages.
 //   - [github.com/watermill-inbox/watermill-inbox/inbox] defines the keys and errors that stores

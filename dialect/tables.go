@@ -9,7 +9,7 @@ package dialect
 //
 //  1. recordFinalKey (middleware/inbox.go) reads the message into an inbox.Key. An accepted message arrives as
 //     an outboxstore.Envelope instead. When the inbox delivers a message itself, the Key is built in
-//     inboxstore/subscriber_delivery.go or inboxstore/memory_queue_accept.go.
+//     inboxstore/subscriber_delivery.go.
 //  2. begin takes the value as an argument. begin_batch reads it from keyJSON
 //     (inboxstore/dedup_batch.go). append, append_binary and ledger read it from wireRow
 //     (outboxstore/envelope_wire.go).
@@ -17,8 +17,7 @@ package dialect
 //     the value is in the message's metadata. The other inserting statements need no value.
 //     name_consumer has no message. MySQL's behind, postpone and requeue_records delete their row
 //     from inbox_messages before the transaction ends.
-//  4. Add the column to the reading statements that should return it, and to the in-memory store in
-//     inboxstore/memory*.go.
+//  4. Add the column to the reading statements that should return it.
 //  5. Tests that revert migrations, in migrate and cmd/watermill-inbox, hard-code the latest one.
 //
 // tenant_id scopes the idempotency key: each tenant may use a key once. It does not indicate which

@@ -33,8 +33,7 @@ type Erasure struct {
 	// Topic restricts the outbox's erasure to one topic. The inbox ignores it.
 	Topic string
 	// FinishedOnly spares unfinished and dead messages, which are otherwise canceled. They keep all of
-	// their data, and can still run or be replayed. [EraseResult.Spared] counts them. The Memory stores
-	// return [errors.ErrUnsupported].
+	// their data, and can still run or be replayed. [EraseResult.Spared] counts them.
 	FinishedOnly bool
 	// DryRun counts the data that would be erased, and changes nothing.
 	DryRun bool
@@ -69,8 +68,7 @@ type EraseResult struct {
 	// Spared is the number of unfinished and dead messages that were not erased because of
 	// [Erasure.FinishedOnly]. Repeat the erasure after they have finished.
 	Spared int `json:",omitempty"`
-	// Unfinished lists up to 100 of the messages that Canceled or Spared counts. The Memory stores leave
-	// it empty.
+	// Unfinished lists up to 100 of the messages that Canceled or Spared counts.
 	Unfinished []UnfinishedMessage `json:",omitempty"`
 	// Errors is the number of error texts that were stored apart from their messages.
 	Errors int

@@ -37,14 +37,3 @@ func withContextDelay(ctx context.Context, envelopes []outboxstore.Envelope) []o
 
 	return envelopes
 }
-
-// withInheritedTenant returns e with the tenant that it inherits from the message whose handler calls Accept. An
-// envelope with a tenant or an idempotency key inherits none. A queue applies this rule when it appends a message, but
-// a [Memory] inserts the inbox row before that, and needs the tenant for it. A [Store] does not call
-// withInheritedTenant, because its queue inserts the inbox rows too.
-func withInheritedTenant(ctx context.Context, e outboxstore.Envelope) outboxstore.Envelope {
-	if e.Tenant == "" && e.IdempotencyKey == "" {
-		e.Tenant = delivery.InheritedTenant(ctx, e.Message)
-	}
-	return e
-}

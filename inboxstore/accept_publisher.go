@@ -124,7 +124,7 @@ func (p publisher) CheckEnvelope(e Envelope) error {
 		return err
 	}
 
-	_, err := queueEnvelopes(ctx, p.store.components().queue, envelopes)
+	_, err := queueEnvelopes(ctx, p.store.unwrapped().queue, envelopes)
 	return err
 }
 

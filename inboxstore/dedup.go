@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file deduplicates deliveries in a SQL database. The handler's transaction first inserts an inbox row, which
@@ -365,15 +366,15 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key, firsts *delivery.Fir
 // message. TryBegin therefore returns inbox.InFlight for it, and the handler does not run.
 
 // retryClaim returns the subscriber's lease on the message if it is being delivered from the retry queue, and nil
-// otherwise. storeID identifies the calling store, and the lease of another store's subscriber does not count.
+// otherwise. The lease of a subscriber on another unit of work does not count.
 //
 // If key has no Claim, as is usual for a retry, the lease comes from opts.Claims, or else from the delivery in ctx.
-func retryClaim(ctx context.Context, storeID any, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
+func retryClaim(ctx context.Context, work *uow.UnitOfWork, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
 	if key.Claim == nil {
 		key.Claim = opts.Claims[key.MessageID]
 	}
 	claim := deliveryClaim(ctx, key)
-	if claim == nil || !claim.inRetryQueue || !claim.belongsTo(storeID) {
+	if claim == nil || !claim.inRetryQueue || !claim.belongsTo(work) {
 		return nil
 	}
 	return claim

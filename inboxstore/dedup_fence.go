@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A message that Accept stored already has an inbox row, so an insert cannot deduplicate its delivery. The
@@ -18,17 +19,17 @@ import (
 // delivery still has its lease.
 
 // fenceOrBegin returns the TryBegin outcome for each key of a batch. It splits the keys in two:
-//   - Messages that Accept stored and that a store with the given ID is delivering already have
+//   - Messages that Accept stored and that a subscriber on work is delivering already have
 //     an inbox row. The fence argument marks them as processed.
 //   - For the others, the begin argument inserts inbox rows.
-func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
+func fenceOrBegin(ctx context.Context, work *uow.UnitOfWork, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
 	// These hold indexes into keys. A key is claimed if it carries the lease of a subscriber on this store.
 	var claimed, unclaimed []int
 	var furtherLeases [][]int
 
 	claimedRows := map[int64]bool{}
 	for i, key := range keys {
-		claim := acceptedClaim(storeID, key)
+		claim := acceptedClaim(work, key)
 		switch {
 		case claim == nil:
 			unclaimed = append(unclaimed, i)

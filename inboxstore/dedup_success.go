@@ -38,7 +38,7 @@ func (s sqlProtocol) StoreSuccess(ctx context.Context, key inbox.Key) error {
 	if claim := deliveredRow(ctx); claim != nil {
 		// The store that has the message's row also cancels it and runs its hook.
 		if !claim.belongsTo(s.dedup.db.Work()) {
-			return claim.store.protocol.StoreSuccess(ctx, key)
+			return claim.store.protocol().StoreSuccess(ctx, key)
 		}
 		intake = claim.stored.Intake
 	}

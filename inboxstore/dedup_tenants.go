@@ -31,19 +31,3 @@ func (s *sqlDedup) hasTenantKeys(ctx context.Context, consumer string) (bool, er
 
 	return false, nil
 }
-
-// hasTenantKeys implements identity.TenantKeyCheck.
-func (d *memoryDedup) hasTenantKeys(_ context.Context, consumer string) (bool, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-
-	hookConsumer := rowformat.DeadHookConsumer(consumer)
-	for id := range d.rows {
-		ofConsumer := id.consumer == consumer || id.consumer == hookConsumer
-		if ofConsumer && id.kind == byIdempotencyKey && id.tenant != "" {
-			return true, nil
-		}
-	}
-
-	return false, nil
-}

@@ -10,7 +10,7 @@
 // Create a store on a unit of work and pass it to the router, which then deduplicates deliveries.
 // Call the store directly to accept, inspect or change messages:
 //
-//	store := inboxstore.NewMemory(uow.NewMemory()) // with a database, use inboxstore.New(work)
+//	store := inboxstore.New(work)
 //	_, err := store.AcceptOwn(ctx, inboxstore.Envelope{
 //		Consumer: "billing",
 //		Envelope: outboxstore.Envelope{Message: message.NewMessage("order-1", []byte(`{"cents":100}`))},
@@ -25,7 +25,7 @@
 //	fmt.Println(found[0].Consumer, found[0].State) // billing accepted
 //
 // [Store] keeps the inbox in the database of the unit of work; package migrate creates its tables.
-// [Memory] keeps it in memory, for unit tests. [Disabled] turns deduplication off.
+// Package testdb gives a test such a database. [Disabled] turns deduplication off.
 //
 // # Durable inbox
 //
@@ -67,7 +67,6 @@ package inboxstore
 //   - subscriber.go and subscriber_delivery.go deliver stored messages.
 //   - accept.go and queue.go store messages for later delivery.
 //   - ordering.go, retention.go and operator.go begin the remaining components.
-//   - memory*.go implement the same components for Memory. Change a rule in both stores.
 //
 // The components share three views of a message: a record (record.go) is one row of inbox_stored, facts
 // (facts.go) are its rows in all tables, and a rowClaim (subscriber_lease.go) is a delivery's lease on its row.

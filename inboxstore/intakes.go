@@ -18,8 +18,6 @@ import (
 // sqlIntakes keeps the two inbox rows of a message from throttle.Intake in step. The intake's row and the target's
 // row are inserted together, deleted together when the message becomes dead, and inserted again by a replay.
 // A death leaves the intake's row in place if its handler has had other effects; see [rowformat.Intake.Retained].
-//
-// [Memory] has no such component, because it cannot serve a throttled consumer.
 type sqlIntakes struct {
 	db      *sqlrun.Runner
 	dedup   *sqlDedup
@@ -101,15 +99,13 @@ func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (
 // duplicate. If publish fails, Return inserts that row again.
 func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	in := c.stored.Intake
-	retries, isSQL := c.store.retries.(*sqlRetries)
 
-	// There is no row to delete for a Memory, for a message in the retry queue, or for one without an inbox row in an
-	// intake.
-	if !isSQL || c.inRetryQueue || !in.HasRow() {
+	// There is no row to delete for a message in the retry queue, or for one without an inbox row in an intake.
+	if c.inRetryQueue || !in.HasRow() {
 		return publish()
 	}
 
-	intakes := retries.queue.intakes
+	intakes := c.store.queue.intakes
 	deleteRow := func(ctx context.Context) error { return intakes.deleteInboxRow(ctx, in) }
 	if err := intakes.commitIfLeased(ctx, c, deleteRow); err != nil {
 		return err

@@ -113,7 +113,7 @@ func (c *messageRows) state() inbox.State {
 }
 
 // keys returns the keys under which a redelivery of the message in row is deduplicated. They depend on row.origin,
-// which a SQL store loads only when it locks the row, so the caller must have locked it.
+// which the store loads only when it locks the row, so the caller must have locked it.
 func (c *messageRows) keys(row *fact) []inbox.Key { return append(c.ownKeys(row), c.partKeys(row)...) }
 
 // partKeys returns the keys of the other known parts of a message that an earlier release has stored as split.

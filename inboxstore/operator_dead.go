@@ -42,8 +42,7 @@ type DeadRow struct {
 type DeadFilter struct {
 	Consumer, Topic string
 	// Tenant selects the messages of this tenant. Letter case matters. [Store.Failing] and
-	// [Store.FailureGroups] reject it, because failure counts have no tenant. [Memory] returns
-	// [errors.ErrUnsupported] for it.
+	// [Store.FailureGroups] reject it, because failure counts have no tenant.
 	Tenant string
 	// Error selects messages whose last error contains this text.
 	Error string

@@ -16,8 +16,8 @@ import (
 // forgets its processed messages in order to handle them again would write the erased data again. The mark is erased_at
 // of its row in the consumer's main queue, so a message without such a row needs a new, stripped one.
 
-// erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
-// share it, and a dry run reports its counts.
+// erasePlan describes how an erasure changes one consumer's rows of one message.
+// A dry run reports its counts.
 type erasePlan struct {
 	rows                []*fact // the selected stored rows that are not yet erased
 	cancels             bool    // the message is unfinished or dead

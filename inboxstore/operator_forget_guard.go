@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file decides when ForgetProcessed of a Store or a Memory may delete a consumer's inbox rows. An operator
+// This file decides when ForgetProcessed may delete a consumer's inbox rows. An operator
 // does that to rebuild a projection, and then rewinds the broker and empties the projection. No handler may run
 // meanwhile. If one committed after the deletion, its new inbox row would make the rebuild skip that message. If
 // its row were deleted but its writes remained, the rebuild would apply the message twice.
@@ -68,7 +68,7 @@ type forgetGuard struct {
 	pauses     pauses.Source
 	observers  *runningConsumers                                   // the consumers that run in this process
 	now        func(context.Context) (time.Time, error)            // the clock of the pauses
-	heartbeats func(context.Context) ([]activity.Heartbeat, error) // of all routers; nil for a Memory
+	heartbeats func(context.Context) ([]activity.Heartbeat, error) // of all routers
 
 	propagatedPause time.Time // the start of the pause that has reached all routers, or zero
 }
@@ -139,11 +139,6 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
 	}
 
-	// A Memory has no heartbeats, because no other process can use it.
-	if g.heartbeats == nil {
-		return nil
-	}
-
 	list, err := g.heartbeats(ctx)
 	if err != nil {
 		return err
@@ -183,7 +178,7 @@ func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
 }
 
 // runningConsumers records which consumers run in this process. Heartbeats cannot show that in a router's first
-// seconds, or on a Memory. A router calls Observe with a function that lists its consumers, and this type holds that
+// seconds, or on a test's private database. A router calls Observe with a function that lists its consumers, and this type holds that
 // function until the observation stops. The zero value is ready to use.
 type runningConsumers struct {
 	mu    sync.Mutex

@@ -19,8 +19,6 @@ import (
 //
 // Unless its comment says otherwise, a function runs in the transaction of ctx, with table scans disabled.
 
-var _ storeapi.Outcomes = sqlProtocol{}
-
 // ReadOutcomes implements [storeapi.Outcomes].
 func (s sqlProtocol) ReadOutcomes(ctx context.Context, letters []storeapi.DeadLetter) (outcomes []storeapi.Outcome, err error) {
 	if err := s.Validate(); err != nil {

@@ -7,13 +7,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
 )
 
 // sqlProtocol is the [storeapi.Inbox] of a Store. It is a separate type, so that its methods are not part of the
 // store's API. The operations that are not in this file are in the files of their components.
 type sqlProtocol struct{ *Store }
+
+func (s *Store) protocol() sqlProtocol { return sqlProtocol{s} }
 
 // Unwrapped implements [storeapi.Dedup].
 func (s sqlProtocol) Unwrapped() any { return s.Store }
@@ -29,21 +32,16 @@ func (s sqlProtocol) Intakes() delivery.IntakeStore {
 	return s.queue.intakes
 }
 
-// SQL implements [storeapi.Inbox].
-func (s sqlProtocol) SQL() storeapi.SQLInbox {
-	erase := &erasure.Inbox{Check: s.checkErase, Erase: s.erase}
-
-	// An invalid store has no components. It has Erase, so that an erasure reports the store instead of skipping it.
-	if s.Validate() != nil {
-		return storeapi.SQLInbox{Erase: erase}
-	}
-
-	return storeapi.SQLInbox{
-		PurgeLag: s.retention.lag,
-		Erase:    erase,
-		Pauses:   s.operator.pauses,
-	}
+// Eraser implements [storeapi.Inbox].
+func (s sqlProtocol) Eraser() *erasure.Inbox {
+	return &erasure.Inbox{Check: s.checkErase, Erase: s.erase}
 }
+
+// PauseTable implements [storeapi.Inbox].
+func (s sqlProtocol) PauseTable() *pauses.Table { return s.operator.pauses }
+
+// PurgeLag implements [storeapi.Inbox].
+func (s sqlProtocol) PurgeLag() purge.LagFunc { return s.retention.lag }
 
 // Lane implements [storeapi.Lookups].
 func (s sqlProtocol) Lane(ctx context.Context, p delivery.Postponed, details delivery.Details) (delivery.Lane, error) {
@@ -58,7 +56,7 @@ func (s sqlProtocol) FailureCount(ctx context.Context, key inbox.Key) (int, erro
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
-	return s.shared.failureCount(ctx, key)
+	return s.failureCount(ctx, key)
 }
 
 // ReadCopy implements [storeapi.Lookups].

@@ -33,6 +33,12 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
+// A queueCounter counts stored messages, with a query each or from a [prefetchedCounter].
+type queueCounter interface {
+	stats(ctx context.Context, queue string) (outboxstore.Stats, error)
+	countRetrying(ctx context.Context, consumer string) (int64, error)
+}
+
 // countStored counts a consumer's messages by state, in its main queue (accepted and dead messages) and in its retry
 // queue. It also returns how long the most overdue of these messages has been due.
 func countStored(ctx context.Context, store queueCounter, consumer string) (Stored, time.Duration, error) {
@@ -129,14 +135,12 @@ type queueCount struct {
 	retrying int64 // the pending messages that have failed before
 }
 
-// prefetchCounts counts the queues of the consumers in one statement. For a Memory, its result
-// holds no counts, and queries the store for each queue when asked.
+// prefetchCounts counts the queues of the consumers in one statement.
 //
 // If the statement fails, the queues are counted separately, which reports any lasting error. Those
 // shorter statements may also succeed under the server's statement timeout.
-func prefetchCounts(ctx context.Context, store queueCounter, consumers []string) prefetchedCounter {
-	s, ok := store.(*sqlQueue)
-	if !ok || len(consumers) == 0 {
+func prefetchCounts(ctx context.Context, store *sqlQueue, consumers []string) prefetchedCounter {
+	if len(consumers) == 0 {
 		return prefetchedCounter{queueCounter: store}
 	}
 
@@ -145,7 +149,7 @@ func prefetchCounts(ctx context.Context, store queueCounter, consumers []string)
 		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
 	}
 
-	byQueue, err := s.countQueues(ctx, queues)
+	byQueue, err := store.countQueues(ctx, queues)
 	if err != nil {
 		return prefetchedCounter{queueCounter: store}
 	}

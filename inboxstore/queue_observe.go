@@ -8,7 +8,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // maxOtherConsumers limits the number of observed consumers that have no handler in this process. Their
@@ -60,19 +59,12 @@ func consumerNames(consumers func() []string) []string {
 	return consumers()
 }
 
-// observedStore is a *Store or a *Memory. If that pointer is nil, Pauses returns an error, so observe calls Pauses
-// before it uses the store's components.
-type observedStore interface {
-	Acceptor
-	pauses.Source
-}
-
 // observe registers the gauges of [Store.Observe]. It reports the names that consumers returns, and a limited
 // number of other paused consumers.
 func observe(
 	provider metric.MeterProvider,
 	consumers func(context.Context) ([]string, error),
-	store observedStore,
+	store *Store,
 ) (stop func()) {
 	return telemetry.Observe(provider, telemetry.Stored, func(ctx context.Context) ([]telemetry.Depth, error) {
 		names, err := consumers(ctx)
@@ -97,7 +89,7 @@ func observe(
 		}
 
 		var depths []telemetry.Depth
-		counts := prefetchCounts(ctx, store.components().queue, names)
+		counts := prefetchCounts(ctx, store.queue, names)
 		for _, consumer := range names {
 			stored, age, err := countStored(ctx, counts, consumer)
 			if err != nil {

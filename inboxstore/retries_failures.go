@@ -244,16 +244,16 @@ func (s *sqlFailures) countPostponed(
 	return attempts, s.noteFailure(ctx, failureOf(p), opts)
 }
 
-// failureCount implements [storeapi.Lookups.FailureCount] for both kinds of store.
-func (c *components) failureCount(ctx context.Context, key inbox.Key) (int, error) {
-	n, err := c.retries.failureCount(ctx, key)
+// failureCount implements [storeapi.Lookups.FailureCount].
+func (s *Store) failureCount(ctx context.Context, key inbox.Key) (int, error) {
+	n, err := s.retries.failureCount(ctx, key)
 	if err != nil {
 		return 0, wrap("read failure count", err)
 	}
 
 	// The subscriber and the handler can use different stores. Postpone counts in the subscriber's store, and Fail in
 	// the handler's, so the higher count is returned.
-	if claim := deliveryClaim(ctx, key); claim != nil && !claim.belongsTo(c.storeID) {
+	if claim := deliveryClaim(ctx, key); claim != nil && !claim.belongsTo(s.work) {
 		other, err := claim.store.retries.failureCount(ctx, key)
 		if err != nil {
 			return 0, wrap("read failure count", err)

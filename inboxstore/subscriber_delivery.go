@@ -33,7 +33,7 @@ type deliverer struct {
 	consumer        string
 	queue           string // the consumer's own queue or its retry queue
 	source          *trackedQueue
-	expiries        *expiryCounts // nil for a Memory
+	expiries        *expiryCounts
 	timeout         time.Duration // SubscriberConfig.HandleTimeout
 	retryPolicy     queue.RetryPolicy
 	telemetry       *queue.Telemetry
@@ -415,7 +415,7 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *qu
 	// The stages have decided to delete the message unprocessed: it has only waited and a middleware has swallowed its
 	// error, or it is a copy of another row. Only its failure count must be deleted here.
 	case state.Stored.MustDelete.Load():
-		err = store.protocol.Forget(ctx, key.Consumer, key.MessageID)
+		err = store.protocol().Forget(ctx, key.Consumer, key.MessageID)
 
 	case outcome == delivery.Failed, ackedBeforeInbox:
 		err = d.buryAcked(ctx, claim, state, row, ackedReason(ackedBeforeInbox, cause))
@@ -431,7 +431,7 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *qu
 	case isUnwanted, outcome == delivery.Duplicate:
 		// The message may have no inbox row that shows it as processed. Delete its failure count, or it would still be
 		// listed as retrying.
-		err = store.protocol.Forget(ctx, key.Consumer, key.MessageID)
+		err = store.protocol().Forget(ctx, key.Consumer, key.MessageID)
 	}
 
 	// ErrDuplicate means that Bury has found the message already processed or accepted, so this row can be completed.
@@ -501,7 +501,7 @@ func (d *deliverer) buryAcked(
 		Error:          reason,
 		Attempts:       row.Rejections + 1,
 	}
-	err := d.source.store.protocol.Bury(ctx, dead, details)
+	err := d.source.store.protocol().Bury(ctx, dead, details)
 	if !errors.Is(err, delivery.ErrHadSuccess) {
 		return err
 	}
@@ -509,5 +509,5 @@ func (d *deliverer) buryAcked(
 	// Only the store knows of an earlier delivery's success.
 	details.NoHook = true
 	dead.Error = delivery.DoubtSucceeded.Explain(errors.New(reason)).Error()
-	return d.source.store.protocol.Bury(ctx, dead, details)
+	return d.source.store.protocol().Bury(ctx, dead, details)
 }

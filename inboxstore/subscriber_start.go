@@ -117,13 +117,11 @@ func (d *deliverer) middlewaresRecordStart(claim *rowClaim) bool {
 // statement of the handler's transaction, which checks the lease and locks the row. Once the flag is set, later
 // deliveries skip the statement that records their start.
 //
-// The flag is never set for the retry queue, whose rows are not fenced, or for a Memory, where recording a start costs
-// no statement.
+// The flag is never set for the retry queue, whose rows are not fenced.
 func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Delivery) {
-	_, inDatabase := claim.store.queue.(*sqlQueue)
 	fences, _ := claim.renewalState() // the number of transactions that have fenced the row
 
-	settledByFence := inDatabase && fences > 0 && claim.hasNothingToWrite()
+	settledByFence := fences > 0 && claim.hasNothingToWrite()
 	if settledByFence && !claim.inRetryQueue && state.HasInbox {
 		d.handlerFences.Store(true)
 	}
@@ -181,6 +179,6 @@ func (c *rowClaim) startDelivery(ctx context.Context) (current bool, err error) 
 
 // find returns the findings of the claimed message, without those of other payloads with its ID.
 func (c *rowClaim) find(ctx context.Context) ([]inbox.Finding, error) {
-	found, err := c.store.public.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+	found, err := c.store.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
 	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != c.key.MessageID }), err
 }

@@ -129,7 +129,7 @@ func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 // have finished, because retries with the same keys may have been blocked behind them. It does
 // nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
 // extra queries.
-func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
+func (l *retryListener) wakeBlocked(ctx context.Context, store *Store) {
 	// The flag is set before the query. If it were set afterward, it could overwrite the clearing by a concurrent
 	// wakeRetries, and hide that call's new row. The flag stays set only if the query finds no row with an ordering
 	// key.
@@ -143,7 +143,7 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
 	found, due, err := findKeyedRetries(ctx, store, l.consumer)
 	mayBeDue := err != nil || due // after a failed query, waking is the safe choice
 	if mayBeDue {
-		store.listeners.wakeRetries(l.consumer, waker.WakeAtCursors)
+		store.queue.listeners.wakeRetries(l.consumer, waker.WakeAtCursors)
 		return
 	}
 
@@ -154,20 +154,12 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
 
 // findKeyedRetries reports whether a consumer's retry queue may have rows with an ordering key, and
 // whether one of them may be due.
-func findKeyedRetries(ctx context.Context, store *components, consumer string) (found, due bool, err error) {
+func findKeyedRetries(ctx context.Context, store *Store, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
-	s, ok := store.queue.(*sqlQueue)
-
-	// A Memory can only count the queue's rows. Any row may then have an ordering key and be due.
-	if !ok {
-		stats, err := store.queue.stats(ctx, queue)
-		found = stats.Pending+stats.Leased > 0
-		return found, found, err
-	}
 
 	// first_keyed reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and false
 	// only if no such row is due.
-	found, err = s.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
+	found, err = store.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
 	return found, due, err
 }
 

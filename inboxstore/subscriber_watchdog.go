@@ -16,16 +16,12 @@ import (
 type watchdog struct {
 	timeout  time.Duration
 	logger   watermill.LoggerAdapter
-	overruns *activity.Overruns // shows the overdue runs to other processes; nil for the memory store
+	overruns *activity.Overruns // shows the overdue runs to other processes
 	timers   sync.WaitGroup     // counts the timers and their reports, for which a subscription waits when it ends
 }
 
-func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
-	w := &watchdog{timeout: cfg.HandleTimeout, logger: cfg.Logger}
-	if queue, ok := store.queue.(*sqlQueue); ok {
-		w.overruns = activity.NewOverruns(queue.db.Work())
-	}
-	return w
+func newWatchdog(store *Store, cfg SubscriberConfig) *watchdog {
+	return &watchdog{timeout: cfg.HandleTimeout, logger: cfg.Logger, overruns: activity.NewOverruns(store.work)}
 }
 
 // watchedRun times one delivery. The subscriber calls start only after the wait for a worker or an in-flight limit, so
@@ -97,7 +93,7 @@ func (r *watchedRun) report() {
 	r.endReport = cancel
 	r.mu.Unlock()
 
-	if !ended && r.overruns != nil {
+	if !ended {
 		r.overruns.ReportUntilCanceled(ctx, activity.Overrun{
 			Consumer: r.claim.key.Consumer,
 			Seq:      r.claim.lease.Seq,

@@ -31,7 +31,7 @@ func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	// The store is checked first, while cfg still shows whether the application has set MaxBody.
 	storeErr := checkStore(store, "webhook")
 	if storeErr == nil {
-		storeErr = cfg.checkMaxBodyFits(store.components())
+		storeErr = cfg.checkMaxBodyFits(store.unwrapped())
 	}
 
 	if err := errors.Join(cfg.setDefaultsAndValidate(), storeErr); err != nil {

@@ -142,12 +142,15 @@ func (c *WebhookConfig) setDefaultsAndValidate() error {
 	return errors.Join(errs...)
 }
 
+// largestPayload is the highest value that [MaxPayload] allows.
+const largestPayload = 256 << 20
+
 // checkMaxBodyFits returns an error if MaxBody admits events that are too large for the store. The webhook would
 // respond to them with 400, and some senders never resend an event.
 //
 // Call it before the defaults are set. An application that only lowers the store's limit has not asked for larger
 // events, so the default of MaxBody is not an error.
-func (c *WebhookConfig) checkMaxBodyFits(store *components) error {
+func (c *WebhookConfig) checkMaxBodyFits(store *Store) error {
 	// With Split, MaxBody limits a whole batch, whose events are stored separately.
 	if c.Split != nil || c.MaxBody <= int64(store.maxPayload) {
 		return nil
@@ -158,11 +161,7 @@ func (c *WebhookConfig) checkMaxBodyFits(store *components) error {
 		return nil
 	}
 
-	fix := fmt.Sprintf("pass inboxstore.MaxPayload(%d) to inboxstore.New, or lower MaxBody", c.MaxBody)
-	if _, inMemory := store.public.(*Memory); inMemory {
-		fix = "lower MaxBody, because the limit of inboxstore.Memory is fixed"
-	}
-
-	return fmt.Errorf("inboxstore: WebhookConfig.MaxBody is %d, but the store's MaxPayload is %d, so larger events could not be stored; %s",
-		c.MaxBody, store.maxPayload, fix)
+	return fmt.Errorf("inboxstore: WebhookConfig.MaxBody is %d, but the store's MaxPayload is %d, so larger events could not be stored; "+
+		"pass inboxstore.MaxPayload(%[1]d) to inboxstore.New, or lower MaxBody",
+		c.MaxBody, store.maxPayload)
 }

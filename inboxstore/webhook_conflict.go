@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -110,7 +112,7 @@ func (c *webhookConflicts) add(letters []conflictLetter) {
 // bury stores the collected dead letters. Call it after the transaction of Accept has committed.
 func (c *webhookConflicts) bury(ctx context.Context, store Acceptor) error {
 	for _, letter := range c.letters {
-		err := store.components().protocol.Bury(uow.Detach(ctx), letter.dead, letter.details)
+		err := store.unwrapped().protocol().Bury(uow.Detach(ctx), letter.dead, letter.details)
 
 		// After ErrDuplicate, an operator has already replayed this dead letter, or has just erased the ID.
 		if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
@@ -129,4 +131,11 @@ func (c *webhookConflicts) messageIDs() []string {
 
 	// An event's envelopes are adjacent.
 	return slices.Compact(ids)
+}
+
+// copyMessage returns a copy that shares neither metadata nor payload with msg.
+func copyMessage(msg *message.Message) *message.Message {
+	msg = msg.Copy()
+	msg.Payload = slices.Clone(msg.Payload)
+	return msg
 }

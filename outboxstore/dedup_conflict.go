@@ -12,7 +12,7 @@ import (
 )
 
 // This file decides whether an envelope that Append has not inserted is a duplicate or a conflict, and builds the error
-// for the conflicts of a call. The SQL store and the in-memory store share it.
+// for the conflicts of a call.
 
 // matchHandle gives the library the comparison behind a [Result].
 type matchHandle = backend.Handle[knownid.Match]

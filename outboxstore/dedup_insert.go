@@ -17,8 +17,7 @@ import (
 // appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
 //
 // An envelope collides if the insert skips it, because a stored row has its message ID or idempotency key. A repeat is
-// an envelope that has one of those keys in common with an earlier envelope in the same call. The in-memory outbox uses
-// appendBatch too.
+// an envelope that has one of those keys in common with an earlier envelope in the same call.
 type appendBatch struct {
 	given            []Envelope       // as the caller has passed them
 	envelopes        []Envelope       // with their inherited tenants and delays

@@ -1,8 +1,8 @@
 // Package outboxstore implements the transactional outbox. Messages are stored in the same
 // transaction as the application's writes, and are published after that transaction commits.
 //
-//	work := uow.NewMemory()               // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
-//	outbox := outboxstore.NewMemory(work) // with a database: outboxstore.New(work)
+//	work := uow.New(uow.SQLX(db), dialect.Postgres)
+//	outbox := outboxstore.New(work)
 //	err := work.Do(ctx, func(ctx context.Context) error {
 //		// The application's writes go here.
 //		placed := message.NewMessageWithContext(ctx, "order-1", []byte(`{"cents":100}`))
@@ -27,7 +27,7 @@
 //   - [SetOrderingKey] and [SetDueAt] order and schedule a message.
 //
 // [Store] keeps the outbox in the database of the unit of work; package migrate creates its tables.
-// [Memory] keeps it in memory, for unit tests.
+// Package testdb gives a test such a database.
 //
 // # Adding messages
 //
@@ -67,7 +67,7 @@ package outboxstore
 
 // Where to start reading
 //
-// store.go connects the components of the SQL store. Each component's files start with its name:
+// store.go connects the components of the store. Each component's files start with its name:
 //
 //   - dedup appends messages. Applications reach it through publisher.go.
 //   - queue has the public methods for claims and leases. Package internal/queue/sqlqueue implements them.
@@ -75,8 +75,7 @@ package outboxstore
 //   - retention purges rows.
 //   - operator lists, finds and changes messages without a lease.
 //
-// The memory files repeat those rules for Memory, which gets no further operator features. The envelope files validate
-// and encode a message.
+// The envelope files validate and encode a message.
 //
 // The forwarder runs the engine of package internal/queue. Start at forwarder_session.go, which gives that engine the
 // outbox as its source and the broker as its destination.

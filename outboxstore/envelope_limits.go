@@ -28,7 +28,7 @@ const (
 // DefaultLockWait is the default for [LockWait].
 const DefaultLockWait = 5 * time.Second
 
-// Option configures a [Store] or a [Memory].
+// Option configures a [Store].
 type Option func(*limits)
 
 // MaxPayload sets the maximum payload size in bytes. It must be between 1 byte and 256 MiB.
@@ -40,7 +40,7 @@ func MaxPayload(bytes int) Option { return func(l *limits) { l.maxPayload = byte
 // millisecond. Defaults to [DefaultLockWait].
 func LockWait(d time.Duration) Option { return func(l *limits) { l.lockWait = d } }
 
-// limits holds the settings that an [Option] can change. Store and Memory validate envelopes against them before any
+// limits holds the settings that an [Option] can change. The store validates envelopes against them before any
 // write, so that an invalid message leaves the caller's transaction usable.
 type limits struct {
 	packageName string // for error messages

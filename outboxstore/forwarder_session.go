@@ -78,7 +78,7 @@ func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 		Timeout:      cfg.PublishTimeout,
 		DrainTimeout: cfg.DrainTimeout,
 		MaxBackoff:   min(queue.MaxDatabaseBackoff, cfg.MaxPause),
-		CostlyWrites: f.isSQLOutbox,
+		CostlyWrites: true,
 
 		// [Store.Cancel] requires a row without attempts, but every claim counts one. A message that was never passed
 		// to the publisher must stay cancelable.

@@ -39,7 +39,7 @@ import (
 // Cancel sees the messages that were added earlier in the same transaction. A rollback undoes the
 // cancellation.
 func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
-	return amend(ctx, s, s.Validate(), amendment{topic: topic, messageID: messageID, cancel: true})
+	return s.amend(ctx, amendment{topic: topic, messageID: messageID, cancel: true})
 }
 
 // Reschedule sets the due time of a pending or scheduled message. A time in the past means now. The
@@ -50,7 +50,7 @@ func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.Chan
 // It uses the transaction of ctx in the same way. The due time must not be zero, and must be in the
 // years 1 to 9999.
 func (s *Store) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	return amend(ctx, s, s.Validate(), amendment{topic: topic, messageID: messageID, due: due})
+	return s.amend(ctx, amendment{topic: topic, messageID: messageID, due: due})
 }
 
 // amendment is a request to cancel or reschedule a message.
@@ -124,11 +124,11 @@ func (a amendment) resultIfUnchangeable(state State, untried bool) (inbox.Change
 	return inbox.ChangeResult{State: exportedState}, !changeable
 }
 
-// amend implements Cancel and Reschedule for Store and Memory. It applies a to the stored message, or else to the
-// message that [collect] has buffered in ctx. storeErr is the store's validation error.
-func amend(ctx context.Context, store appender, storeErr error, a amendment) (result inbox.ChangeResult, err error) {
-	if storeErr != nil {
-		return result, storeErr
+// amend implements Cancel and Reschedule. It applies a to the stored message, or else to the message that [collect] has
+// buffered in ctx.
+func (s *Store) amend(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
+	if err := s.Validate(); err != nil {
+		return result, err
 	}
 	if err := a.validate(); err != nil {
 		return inbox.ChangeResult{}, wrap(a.op(), err)
@@ -139,12 +139,12 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	// unchanged.
 	invalidateBuffersContaining(a)
 
-	result, err = store.amendRow(ctx, a)
+	result, err = s.operator.amend(ctx, a)
 	if err != nil {
 		return inbox.ChangeResult{}, wrap(a.op(), err)
 	}
 
-	if c := collectorOf(ctx, store.UnitOfWork()); c != nil {
+	if c := collectorOf(ctx, s.UnitOfWork()); c != nil {
 		// A change to the buffer takes effect when the handler's work commits, without using the database now. Report
 		// it to the middleware that tracks whether the handler has had any effect.
 		txmark.NoteEffect(ctx)
@@ -152,11 +152,6 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	}
 
 	return result, nil
-}
-
-// amendRow applies a to the table only. It is part of [appender], so that code shared with Memory can call it.
-func (s *Store) amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, error) {
-	return s.operator.amend(ctx, a)
 }
 
 // amend applies a in a savepoint of the transaction of ctx, or in a new transaction. If it is too late for the change,

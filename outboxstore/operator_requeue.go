@@ -49,7 +49,7 @@ func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int6
 // repeatedly until Asked is less than the filter's Limit. If requeued rows can become dead again
 // during the loop, set the filter's Age to exclude them.
 func (s *Store) RequeueAll(ctx context.Context, filter Filter) (Changed, error) {
-	return applyToDeadPage(ctx, filter, s.List, s.Requeue)
+	return s.applyToDeadPage(ctx, filter, s.Requeue)
 }
 
 // Discard deletes dead rows. Rows that are not dead are skipped and not counted as changed.
@@ -63,7 +63,7 @@ func (s *Store) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 // DiscardAll deletes one page of the dead rows that match filter. To delete all of them, call it
 // repeatedly until Asked is less than the filter's Limit.
 func (s *Store) DiscardAll(ctx context.Context, filter Filter) (Changed, error) {
-	return applyToDeadPage(ctx, filter, s.List, s.Discard)
+	return s.applyToDeadPage(ctx, filter, s.Discard)
 }
 
 // RetryNow makes scheduled and retrying rows due immediately. A row keeps its position within its
@@ -101,18 +101,15 @@ func (o *sqlOperator) runInPages(ctx context.Context, statement string, seqs []i
 }
 
 // applyToDeadPage applies operation to one page of the dead rows that match filter.
-//
-// Store and Memory share it, and pass their own methods as list and operation.
-func applyToDeadPage(
-	ctx context.Context, filter Filter,
-	list func(context.Context, Filter) ([]Row, error), operation func(context.Context, ...int64) (Changed, error),
+func (s *Store) applyToDeadPage(
+	ctx context.Context, filter Filter, operation func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
 	if filter.State != "" && filter.State != Dead {
 		return Changed{}, fmt.Errorf("outboxstore: Filter.State is %q; only dead rows can be requeued or discarded", filter.State)
 	}
 
 	filter.State = Dead
-	rows, err := list(ctx, filter)
+	rows, err := s.List(ctx, filter)
 	if err != nil {
 		return Changed{}, err
 	}

@@ -7,9 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// This file implements [storeapi.OutboxProtocol]. The methods belong to separate types, so that the stores do not export them.
-
-// sqlProtocol is the protocol of a [Store].
+// sqlProtocol is the [storeapi.OutboxProtocol] of a [Store]. It is a separate type, so that the store does not export
+// its methods.
 type sqlProtocol struct{ store *Store }
 
 func (p sqlProtocol) Renew(ctx context.Context, leases []storage.Lease, lease time.Duration) (int, error) {
@@ -40,17 +39,4 @@ func (p sqlProtocol) WakeAtCursors()            { p.store.queue.WakeAtCursors() 
 
 func (p sqlProtocol) Collect(ctx context.Context) (context.Context, func(context.Context) error) {
 	return collect(ctx, p.store)
-}
-
-// memoryProtocol is the protocol of a [Memory]. It has no cursors, so each of its claims searches all rows. Renew and
-// Reject are in memory_lease.go.
-type memoryProtocol struct{ *Memory }
-
-func (m memoryProtocol) ExamineKeys([]string)  {}
-func (m memoryProtocol) Wake() <-chan struct{} { return m.wake }
-func (m memoryProtocol) WakeUp()               { m.wake.signal() }
-func (m memoryProtocol) WakeAtCursors()        { m.wake.signal() }
-
-func (m memoryProtocol) Collect(ctx context.Context) (context.Context, func(context.Context) error) {
-	return collect(ctx, m.Memory)
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -107,25 +106,16 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 	return appendLoggingSkipped(ctx, s, envelopes, siteOfStage(ctx, s.UnitOfWork(), envelopes))
 }
 
-// appender is the subset of the methods of Store and Memory that a publisher and a [collector] use. amendRow cancels or
-// reschedules a message in the outbox.
-type appender interface {
-	Append(ctx context.Context, envelopes ...Envelope) ([]Result, error)
-	UnitOfWork() *uow.UnitOfWork
-	checkEnvelopes(envelopes ...Envelope) error
-	amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, error)
-}
-
 // publisher is the result of [Store.Publisher]. Its fields merge all of its [PublisherConfig] values.
 type publisher struct {
-	store            appender
+	store            *Store
 	describe         []func(*Envelope)
 	autoCommit       bool
 	separateInDryRun bool
 }
 
 // newPublisher merges cfg. A flag is on if any element sets it, and all Describe functions run, in order.
-func newPublisher(store appender, cfg []PublisherConfig) publisher {
+func newPublisher(store *Store, cfg []PublisherConfig) publisher {
 	p := publisher{store: store}
 	for _, c := range cfg {
 		p.autoCommit = p.autoCommit || c.AutoCommit

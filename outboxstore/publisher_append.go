@@ -16,7 +16,7 @@ import (
 // skipped message, so they also reject an ID that their caller repeats with other details.
 
 // appendPublished appends envelopes in the transaction of ctx. With [ErrConflict], it has stored the other envelopes.
-func appendPublished(ctx context.Context, store appender, envelopes []Envelope) ([]Result, error) {
+func appendPublished(ctx context.Context, store *Store, envelopes []Envelope) ([]Result, error) {
 	results, err := store.Append(ctx, envelopes...)
 	if err != nil && !errors.Is(err, ErrConflict) {
 		return nil, err
@@ -62,7 +62,7 @@ func rejectChangedRepeats(ctx context.Context, work *uow.UnitOfWork, envelopes [
 
 // commitPublished inserts envelopes in a new transaction, which it retries after a serialization failure or a
 // deadlock. With [ErrConflict], it has committed the other envelopes.
-func commitPublished(ctx context.Context, store appender, envelopes []Envelope, site dryRunSite) error {
+func commitPublished(ctx context.Context, store *Store, envelopes []Envelope, site dryRunSite) error {
 	var appendErr error
 	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
 		appendErr = appendLoggingSkipped(ctx, store, envelopes, site)

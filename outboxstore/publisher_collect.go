@@ -33,8 +33,8 @@ type collectedEntry struct {
 // collectorKey is the context key of the collector.
 type collectorKey struct{}
 
-// collect implements [storeapi.OutboxProtocol.Collect] for Store and Memory.
-func collect(ctx context.Context, store appender) (context.Context, func(ctx context.Context) error) {
+// collect implements [storeapi.OutboxProtocol.Collect].
+func collect(ctx context.Context, store *Store) (context.Context, func(ctx context.Context) error) {
 	c := &collector{work: store.UnitOfWork()}
 	insertAll := func(ctx context.Context) error {
 		// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
@@ -149,7 +149,7 @@ func (c *collector) amend(ctx context.Context, a amendment, tableResult inbox.Ch
 
 // insertCollected inserts the buffered messages and applies the buffered amendments, in their original order, in the
 // transaction of ctx.
-func insertCollected(ctx context.Context, store appender, buffer []collectedEntry) error {
+func insertCollected(ctx context.Context, store *Store, buffer []collectedEntry) error {
 	from := 0 // the first message since the last amendment; the messages up to the next one are inserted together
 	for i, b := range buffer {
 		a := b.amendment
@@ -162,7 +162,7 @@ func insertCollected(ctx context.Context, store appender, buffer []collectedEntr
 		}
 		from = i + 1
 
-		result, err := store.amendRow(ctx, *a)
+		result, err := store.operator.amend(ctx, *a)
 		if err != nil {
 			return fmt.Errorf("outboxstore: %s: %w", a.op(), err)
 		}
@@ -182,7 +182,7 @@ func insertCollected(ctx context.Context, store appender, buffer []collectedEntr
 }
 
 // insertCollectedMessages inserts entries, none of which is an amendment, in the transaction of ctx.
-func insertCollectedMessages(ctx context.Context, store appender, entries []collectedEntry) error {
+func insertCollectedMessages(ctx context.Context, store *Store, entries []collectedEntry) error {
 	if len(entries) == 0 {
 		return nil
 	}

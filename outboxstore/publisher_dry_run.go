@@ -86,7 +86,7 @@ func (t *sqlTable) validateEnvelopes(ctx context.Context, envelopes []Envelope) 
 }
 
 // appendLoggingSkipped is like [appendPublished], and logs the skipped duplicates under site.
-func appendLoggingSkipped(ctx context.Context, store appender, envelopes []Envelope, site dryRunSite) error {
+func appendLoggingSkipped(ctx context.Context, store *Store, envelopes []Envelope, site dryRunSite) error {
 	results, err := appendPublished(ctx, store, envelopes)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func appendLoggingSkipped(ctx context.Context, store appender, envelopes []Envel
 }
 
 // stageSeparately commits the messages of Stage in a new transaction; see [lostcontext.FollowsDryRunWrites].
-func stageSeparately(ctx context.Context, store appender, envelopes []Envelope) error {
+func stageSeparately(ctx context.Context, store *Store, envelopes []Envelope) error {
 	site := siteOfStage(ctx, store.UnitOfWork(), envelopes)
 
 	ctx, cancel := lostcontext.ForSeparateCommit(ctx)

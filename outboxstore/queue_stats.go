@@ -8,7 +8,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 )
 
 // StatsLimit is the number of rows at which [Store.Stats] stops counting, which keeps its cost
@@ -51,16 +50,13 @@ func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
 	// The return statement first sets stop to the function that unregisters the gauges. The deferred call then
 	// starts saving the activity counts, and replaces stop with a function that ends both.
 	defer activity.StartAndChainStop(s.UnitOfWork(), &stop)
-	return registerGauges(provider, s.Stats, s)
+	return s.registerGauges(provider)
 }
 
-// registerGauges registers the gauges of Observe for Store and Memory: the backlog from stats, and the paused topics of
-// store.
-func registerGauges(
-	provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source,
-) (stop func()) {
+// registerGauges registers the gauges of the backlog and of the paused topics.
+func (s *Store) registerGauges(provider metric.MeterProvider) (stop func()) {
 	stopDepth := telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
-		current, err := stats(ctx)
+		current, err := s.Stats(ctx)
 		depth := telemetry.Depth{
 			States: map[string]int64{
 				string(Pending): current.Pending,
@@ -73,7 +69,7 @@ func registerGauges(
 	})
 
 	stopPaused := telemetry.ObservePausedTopics(provider, func(ctx context.Context) (names []string, err error) {
-		list, err := store.Pauses(ctx)
+		list, err := s.Pauses(ctx)
 		for _, p := range list {
 			names = append(names, p.Name)
 		}

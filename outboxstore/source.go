@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Source is the outbox of a [Forwarder]: a [*Store], a [*Memory], or a type that embeds one of them or a Source.
+// Source is the outbox of a [Forwarder]: a [*Store], or a type that embeds a Store or a Source.
 // See [Store] for the documentation of each method.
 //
 // A wrapper's Claim and Release must pass on their arguments, or changed copies of them, because unexported fields
@@ -28,11 +28,9 @@ type Source interface {
 // sealed has the unexported methods of [Source].
 type sealed interface {
 	storeapi.OutboxOwner
-	checkEnvelopes(envelopes ...Envelope) error
 
-	// sqlStore returns the store behind any wrappers, or nil for a Memory.
-	sqlStore() *Store
+	// unwrapped returns the store behind any wrappers.
+	unwrapped() *Store
 }
 
-func (s *Store) sqlStore() *Store  { return s }
-func (m *Memory) sqlStore() *Store { return nil }
+func (s *Store) unwrapped() *Store { return s }

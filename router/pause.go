@@ -62,13 +62,13 @@ func (r *Router) watchPauses(ctx context.Context) error {
 // It runs beside watchPauses, because a deletion can wait for locks.
 func (r *Router) removeEndedPauses(ctx context.Context) error {
 	if r.store.sql != nil {
-		r.store.protocol.SQL().Pauses.RemoveEnded(ctx, r.logger)
+		r.store.protocol.PauseTable().RemoveEnded(ctx, r.logger)
 	}
 	return nil
 }
 
-// refreshPauses refreshes the cache of pauses, with a query that also checks the schema version. A router without a
-// SQL inbox may have no forwarder either, so it reads the outbox's pauses only for that check.
+// refreshPauses refreshes the cache of pauses, with a query that also checks the schema version. A router without an
+// inbox may have no forwarder either, so it reads the outbox's pauses only for that check.
 func (r *Router) refreshPauses(ctx context.Context) (err error) {
 	// No other process can pause a consumer of a test's private database, or migrate its tables.
 	hasNoPauses := r.store.pauses == nil || r.store.pauses.Last().IsStillEmpty()
@@ -82,7 +82,7 @@ func (r *Router) refreshPauses(ctx context.Context) (err error) {
 	if r.store.pauses != nil {
 		_, err = r.store.pauses.FreshSnapshot(ctx)
 	}
-	if r.store.sql == nil && r.hasSQLOutbox() {
+	if r.store.sql == nil && r.cfg.Outbox != nil {
 		_, err = r.cfg.Outbox.Pauses(ctx)
 	}
 	return err

@@ -78,5 +78,5 @@ func (r *Router) inboxPurgeLag(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	return r.store.protocol.SQL().PurgeLag.WithRetention(ages)(ctx)
+	return r.store.protocol.PurgeLag().WithRetention(ages)(ctx)
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/schema"
 )
 
@@ -95,8 +94,8 @@ func (r *Router) checkStores(ctx context.Context) error {
 	if r.usesTables() {
 		schemaErr = schema.Check(ctx, r.cfg.UnitOfWork, schema.Needs{
 			Inbox:     r.store.sql != nil,
-			Outbox:    r.hasSQLOutbox(),
-			Recurring: r.hasSQLOutbox() && len(r.cfg.Recurring) > 0,
+			Outbox:    r.cfg.Outbox != nil,
+			Recurring: r.cfg.Outbox != nil && len(r.cfg.Recurring) > 0,
 			Access:    schema.Serve,
 		})
 	}
@@ -144,11 +143,8 @@ func (r *Router) announce(ctx context.Context) (stopHeartbeats func(), err error
 	return stopHeartbeats, nil
 }
 
-// usesTables reports whether the router has a SQL store. Stores in memory need no tables, even if their unit of work is
-// that of a SQL database.
-func (r *Router) usesTables() bool { return r.store.sql != nil || r.hasSQLOutbox() }
-
-func (r *Router) hasSQLOutbox() bool { return queueapi.SQLStore(r.cfg.Outbox) != nil }
+// usesTables reports whether the router has a store.
+func (r *Router) usesTables() bool { return r.cfg.Inbox != nil || r.cfg.Outbox != nil }
 
 // finishStartup runs once all handlers have subscribed. It ends the collection of warnings, and fails the startup if
 // any is rejected. Concurrent calls wait for the first.

@@ -9,9 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// Inbox is the inbox store of a router: [*inboxstore.Store] or [*inboxstore.Memory].
+// Inbox is the inbox store of a router: an [*inboxstore.Store].
 //
-// A wrapper must embed one of them, or this interface. The router calls the exported methods of this
+// A wrapper must embed that, or this interface. The router calls the exported methods of this
 // interface on the wrapper, and everything else on the store itself. A wrapper must therefore not
 // change the keys that it passes on. See docs/behavior/middlewares-and-wrappers.md#store-wrappers.
 type Inbox interface {

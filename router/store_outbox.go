@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Outbox is the outbox store of a router: [*outboxstore.Store], [*outboxstore.Memory], or a type
-// that embeds one of them or an Outbox.
+// Outbox is the outbox store of a router: an [*outboxstore.Store], or a type that embeds that or an
+// Outbox.
 type Outbox interface {
 	middleware.Collector
 	outboxstore.Source

@@ -36,27 +36,20 @@ func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router {
 // Notifier returns nil if notifications are off.
 func (a internalAPI) Notifier() *notify.Notifier { return a.work.notifier }
 
-// Gate returns the state that all users of the pool share, or nil for an in-memory unit of work.
+// Gate returns the state that all users of the pool share.
 func (a internalAPI) Gate() *connpool.Gate { return a.work.gate }
 
 // IsPrivate reports whether the database is a test's, from package testdb.
-func (a internalAPI) IsPrivate() bool { return a.private() != nil }
+func (a internalAPI) IsPrivate() bool { return a.work.gate.Private.Load() != nil }
 
 // IsIdle reports whether it is known that no row of the inbox or the outbox is due, so that a poll can be skipped. Only
 // a private database knows that.
 func (a internalAPI) IsIdle() bool {
-	private := a.private()
+	private := a.work.gate.Private.Load()
 	if private == nil || a.work.dialect.Names() != dialect.SQLite.Names() {
 		return false
 	}
 	return !private.HasDueRows()
-}
-
-func (a internalAPI) private() *connpool.Private {
-	if a.work.gate == nil {
-		return nil
-	}
-	return a.work.gate.Private.Load()
 }
 
 // StandardPool returns the database/sql pool, or nil if the unit of work has another driver.

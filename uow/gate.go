@@ -11,7 +11,9 @@ import (
 // pool, so it gets a gate that only reports stalls.
 func gateOf(b Beginner) *connpool.Gate {
 	if gated, ok := b.(connpool.Gated); ok {
-		return gated.Gate()
+		if gate := gated.Gate(); gate != nil { // nil for a nil pool, which Validate reports
+			return gate
+		}
 	}
 	return connpool.Unknown()
 }
@@ -23,7 +25,3 @@ func (b stdBeginner) Gate() *connpool.Gate {
 		return connpool.Stats{Size: stats.MaxOpenConnections, InUse: stats.InUse, Waits: stats.WaitCount}
 	})
 }
-
-// Gate returns nil, because there are no connections to limit. Without this method, gateOf would create a gate that
-// reports slow handlers as stalls of a pool.
-func (memoryBeginner) Gate() *connpool.Gate { return nil }

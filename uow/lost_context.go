@@ -1,7 +1,6 @@
 package uow
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/db/ambient"
@@ -52,11 +51,11 @@ func (w *UnitOfWork) lacksHandlerContext(ctx context.Context) bool {
 
 	// The gate has a reporter only while a handler has a transaction on the pool. Without one, the call stack need not
 	// be read.
-	if w.gate != nil && w.gate.Reporter() == nil {
+	if w.gate.Reporter() == nil {
 		return false
 	}
 
-	return introspect.InHandlerOn(w.poolID())
+	return introspect.InHandlerOn(w.gate.PoolID)
 }
 
 // isPlainContext reports whether ctx carries no transaction, does not come from [Detach], and does not begin
@@ -72,7 +71,7 @@ func isPlainContext(ctx context.Context) bool {
 func (w *UnitOfWork) hasOnlyUnrelatedTransactions(ctx context.Context) bool {
 	var outermost *tx
 	for c := carriedBy(ctx); c != nil; c = c.outer {
-		if c.tx.work.poolID() == w.poolID() {
+		if c.tx.work.gate.PoolID == w.gate.PoolID {
 			return false
 		}
 		outermost = c.tx
@@ -94,22 +93,7 @@ func (w *UnitOfWork) siteOfLostDo() string {
 	return introspect.CallSite()
 }
 
-// poolID identifies the pool of w, which several units of work can share.
-func (w *UnitOfWork) poolID() introspect.PoolID {
-	if w.gate != nil {
-		return w.gate.PoolID
-	}
-
-	memory, _ := w.beginner.(memoryBeginner)
-	return memory.poolID
-}
-
-// memoryGate stands in for the gate of an in-memory unit of work, which has no pool. A gate holds the state of a
-// pool, including the call sites for which context_lost has been logged, so that each is logged once. memoryGate is
-// used only for that record.
-var memoryGate = connpool.Unknown()
-
 // lostContextLogger returns the logger for lost contexts. It reaches the router's logger through the pool's gate.
 func (w *UnitOfWork) lostContextLogger() ambient.Logger {
-	return ambient.Logger{Gate: cmp.Or(w.gate, memoryGate)}
+	return ambient.Logger{Gate: w.gate}
 }

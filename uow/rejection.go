@@ -21,7 +21,7 @@ func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (e
 
 	// Both calls add the stack frames by which a call without ctx is recognized.
 	if t.handlerRequest != nil {
-		return introspect.CallInHandler(ctx, t.work.poolID(), fn)
+		return introspect.CallInHandler(ctx, t.work.gate.PoolID, fn)
 	}
 	return introspect.CallInUnit(ctx, fn)
 }

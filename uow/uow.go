@@ -24,7 +24,7 @@ type UnitOfWork struct {
 	isolation     sql.IsolationLevel
 	configErr     error          // the result of Validate
 	tables        *tableResolver // pins the stores' tables to PostgreSQL schemas; see KeepTables
-	gate          *connpool.Gate // limits the handler transactions on the pool; nil if there is no pool
+	gate          *connpool.Gate // limits the handler transactions on the pool
 	overflow      *overflowPool  // an extra connection for lease renewals while the pool is full; may be nil
 	warningsQuery string         // lists risky server settings at startup, or is ""
 	steps         *stepCache     // splits statements into several SQL steps; nil except on MySQL and MariaDB

@@ -13,7 +13,7 @@ import (
 // several microseconds. Most processes run all handlers on one pool, so the handlers of one pool are only counted, and
 // those that run beside them on other pools are recorded.
 
-// PoolID identifies a connection pool, or an in-memory unit of work, within the process.
+// PoolID identifies a connection pool within the process.
 type PoolID uint64
 
 var lastPoolID atomic.Uint64

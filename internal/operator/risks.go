@@ -32,7 +32,7 @@ func (b *Box) markOutcomes(ctx context.Context, rows []Row) error {
 		return nil
 	}
 
-	outcomes, err := storeapi.OutcomesOf(b.inbox).ReadOutcomes(ctx, letters)
+	outcomes, err := storeapi.InboxOf(b.inbox).ReadOutcomes(ctx, letters)
 	if err != nil {
 		return err
 	}

@@ -1,9 +1,5 @@
 package storage
 
-import (
-	"time"
-)
-
 // The engine of package queue claims (leases) rows from the outbox or an inbox queue, and later completes, releases or
 // rejects them. A "cursor" is the position at which a store's next claim resumes its
 // search, so a row that becomes claimable behind a cursor is missed until the cursor is rewound.
@@ -23,21 +19,9 @@ type ClaimOptions struct {
 	// Topic limits a SQL inbox queue to the rows of one topic, and the rows that any handler of the
 	// consumer can receive. A dialect with only the older claim statement ignores it.
 	Topic string
-	// Limits restricts the rows of an in-memory inbox queue, by ordering key. It keeps an accepted message from
-	// overtaking one with the same key in the consumer's retry queue. The SQL stores do that in their claim
-	// statement.
-	Limits map[string]ClaimLimit
 	// OnExpiredLease, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
 	// started is true if the row records that the delivery under the expired lease had started.
 	OnExpiredLease func(seq int64, started bool)
 	// Gate, if set, replaces the claim of a SQL inbox queue. Package throttle uses it to enforce its limits.
 	Gate Gate
-}
-
-// ClaimLimit restricts the rows of an ordering key that may be leased. The zero value admits none.
-type ClaimLimit struct {
-	// Seq is the highest row number that may be leased.
-	Seq int64
-	// Due is the latest due time with which a row may be leased for the first time.
-	Due time.Time
 }

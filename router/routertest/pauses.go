@@ -17,7 +17,7 @@ type timedPause struct {
 
 // readTimedPauses returns the timed pauses of consumers and topics.
 func (h *Harness) readTimedPauses() (all []timedPause, err error) {
-	for _, table := range []*pauses.Table{storeapi.InboxOf(h.Inbox).SQL().Pauses, storeapi.OutboxOf(h.Outbox).Pauses} {
+	for _, table := range []*pauses.Table{storeapi.InboxOf(h.Inbox).PauseTable(), storeapi.OutboxOf(h.Outbox).Pauses} {
 		remaining, err := table.Remaining(h.ctx)
 		if err != nil {
 			return nil, err

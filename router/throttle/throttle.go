@@ -71,7 +71,7 @@ func (c Config) defaultWorkers() int {
 }
 
 // NewSubscriber returns a subscriber that delivers a consumer's stored messages within its limits. store
-// must be the router's inbox, in a SQL database. NewSubscriber does not connect to that database.
+// must be the router's inbox. NewSubscriber does not connect to its database.
 //
 // The subscriber serves one handler of a router.Router, and ignores the handler's topic. Wrap it in
 // router.Configure for settings such as leased mode. The handler has no immediate retries. The router does
@@ -80,10 +80,6 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 	stored, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{})
 	if err := errors.Join(cfg.validate(), err); err != nil {
 		return nil, err
-	}
-
-	if !backend.Of(stored).InDatabase() {
-		return nil, errors.New("throttle: a memory store cannot share limits between replicas; pass inboxstore.New(work), on SQLite in tests")
 	}
 
 	db := sqlrun.New(store.UnitOfWork(), "throttle.sql")

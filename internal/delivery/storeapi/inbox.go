@@ -60,7 +60,7 @@ type Dedup interface {
 	// UnitOfWork returns the store's unit of work. It is nil for inboxstore.Disabled, which writes no inbox rows.
 	UnitOfWork() *uow.UnitOfWork
 
-	// Intakes returns the operations that only throttle.Intake calls. It is nil except for a valid SQL store.
+	// Intakes returns the operations that only throttle.Intake calls. It is nil for inboxstore.Disabled and for an invalid store.
 	Intakes() delivery.IntakeStore
 
 	// Unwrapped returns the store itself, without the application's wrappers.
@@ -75,9 +75,15 @@ type Inbox interface {
 	Lookups
 	Ignored
 	Renames
+	Outcomes
 
-	// SQL returns the operations that only the SQL store has.
-	SQL() SQLInbox
+	// Eraser returns the inbox's part of [Erase].
+	Eraser() *erasure.Inbox
+	// PauseTable returns the table of paused consumers. The store must be valid.
+	PauseTable() *pauses.Table
+	// PurgeLag returns the function that measures how far the oldest deletable row is past its retention. The store must
+	// be valid.
+	PurgeLag() purge.LagFunc
 }
 
 // Leases are the operations for messages that are handled outside a transaction.
@@ -236,14 +242,6 @@ type Renames interface {
 	// counts too, unless key.Claim is set, which means that a subscriber is delivering it. The original is added to firsts,
 	// which may be nil.
 	SeenFormerly(ctx context.Context, key inbox.Key, former string, firsts *delivery.Firsts) (bool, error)
-}
-
-// SQLInbox has the operations that only the SQL store has. All are nil for the memory store, and all but Erase for an
-// invalid store.
-type SQLInbox struct {
-	PurgeLag purge.LagFunc  // measures how far the oldest deletable row is past its retention
-	Erase    *erasure.Inbox // is the inbox's part of [Erase]
-	Pauses   *pauses.Table  // holds the paused consumers
 }
 
 // SealedDedup seals a public interface that needs only [Dedup].

@@ -15,8 +15,6 @@ import (
 type Outbox struct {
 	OutboxProtocol
 
-	// These fields are nil for a store in memory.
-
 	PurgeLag purge.LagFunc   // measures how far the oldest deletable row is past its retention
 	Erase    *erasure.Outbox // is the outbox's part of [Erase]
 	Pauses   *pauses.Table   // holds the paused topics

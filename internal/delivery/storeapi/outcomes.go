@@ -13,7 +13,7 @@ type DeadLetter struct {
 // An Outcome says what has happened to a dead message. Its fields are those of inbox.Finding.
 type Outcome struct{ Compensated, Succeeded bool }
 
-// Outcomes is the part of the SQL store's protocol that the CLI and the console use.
+// Outcomes is the part of the inbox's protocol that the CLI and the console use.
 type Outcomes interface {
 	// ReadOutcomes returns the outcome of each letter, in the same order. Outcomes are stored by message ID, so the
 	// caller must omit the letters whose ID a different message has taken.
@@ -21,6 +21,3 @@ type Outcomes interface {
 	// It joins a transaction in ctx only if that is a shared read transaction.
 	ReadOutcomes(ctx context.Context, letters []DeadLetter) ([]Outcome, error)
 }
-
-// OutcomesOf returns the [Outcomes] of store, which must be a SQL store.
-func OutcomesOf(store SealedInbox) Outcomes { return InboxOf(store).(Outcomes) }

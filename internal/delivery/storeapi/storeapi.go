@@ -19,12 +19,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 )
 
-// Erase erases the messages that e selects from the SQL inbox store in and the SQL outbox store out. A nil store is
-// skipped.
+// Erase erases the messages that e selects from the inbox store in and the outbox store out. A nil store is skipped.
 func Erase(ctx context.Context, in, out erasure.Store, e inbox.Erasure) erasure.Result {
 	var inboxPart *erasure.Inbox
 	if sealed, ok := in.(SealedInbox); ok {
-		inboxPart = InboxOf(sealed).SQL().Erase
+		inboxPart = InboxOf(sealed).Eraser()
 	}
 
 	var outboxPart *erasure.Outbox

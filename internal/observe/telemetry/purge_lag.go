@@ -19,7 +19,7 @@ import (
 //   - The query runs at most every 5 seconds. It starts where this process's purge has stopped, and
 //     examines at most 1,000 inbox rows.
 //   - The gauge is at least the time since the last complete purge, or since startup, minus 110% of
-//     Retention.Every. That is its only source if the query fails, and with an in-memory store.
+//     Retention.Every. That is its only source if the query fails.
 const (
 	InboxPurgeLag  = "watermill_inbox.purge_lag"
 	OutboxPurgeLag = Outbox + "purge_lag"

@@ -61,16 +61,16 @@ type Reporter struct {
 // stop waits only briefly for the database. It leaves a heartbeat that lists work to expire, so that a quick restart does
 // not look like an outage, and deletes any other.
 func (r Reporter) Start(ctx context.Context) (stop func()) {
+	if backend.Of(r.Work).IsPrivate() {
+		return func() {}
+	}
+
 	w := &heartbeatWriter{
 		reporter:  r,
 		table:     NewHeartbeatTable(r.Work),
 		heartbeat: Heartbeat{ID: rand.Text(), Name: r.Name, Version: libraryVersion(), Report: Report{Standalone: r.standalone}},
 	}
 	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
-
-	if w.table.db.Empty() || backend.Of(r.Work).IsPrivate() {
-		return func() {}
-	}
 
 	const prune = false
 	err := w.tryWrite(uow.Detach(ctx), prune)

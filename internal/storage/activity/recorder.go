@@ -8,7 +8,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -69,7 +68,7 @@ type countsSnapshot struct {
 //
 // stop writes the remaining counts. It returns within about a second, even if the database hangs.
 func StartRecording(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
-	if sqlrun.New(work, countsFile).Empty() { // an invalid or in-memory unit of work
+	if work.Validate() != nil {
 		return func() {}
 	}
 

@@ -6,8 +6,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// This file has the rules that [Table] and [Memory] share. A name has at most one pause. A "timed" pause is one with
-// an end.
+// This file has the rules of a [Table]. A name has at most one pause. A "timed" pause is one with an end.
 
 // isTimed reports whether p has an end.
 func isTimed(p inbox.Pause) bool { return !p.Until.IsZero() }

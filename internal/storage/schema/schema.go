@@ -41,13 +41,7 @@ func (ps Problems) Error() string {
 
 // Check returns [Problems] that list everything that the database lacks for needs. Any other error means that the check
 // itself has failed. Check changes nothing, and stays out of any transaction in ctx.
-//
-// It returns nil for the unit of work of the stores in memory.
 func Check(ctx context.Context, work *uow.UnitOfWork, needs Needs) error {
-	if sqlrun.InMemory(work) {
-		return nil
-	}
-
 	db := sqlrun.New(work, "schema.sql")
 	if err := db.Err(); err != nil {
 		return err

@@ -4,9 +4,7 @@ package sqlrun
 
 import (
 	"context"
-	"embed"
 	"errors"
-	"io/fs"
 	"maps"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -64,14 +62,6 @@ func (r *Runner) Err() error { return r.err }
 
 // Work returns the unit of work that was passed to [New].
 func (r *Runner) Work() *uow.UnitOfWork { return r.work }
-
-// Empty reports whether the runner has no statements, as for an invalid unit of work or one that is [InMemory].
-func (r *Runner) Empty() bool { return len(r.sql) == 0 }
-
-// InMemory reports whether work comes from [uow.NewMemory], whose dialect has no files.
-func InMemory(work *uow.UnitOfWork) bool {
-	return work.Validate() == nil && work.Dialect().SQL == fs.FS(embed.FS{})
-}
 
 // Text returns the SQL of a statement, or "" if the database needs none of that name.
 func (r *Runner) Text(name string) string { return r.sql[name] }
