@@ -54,7 +54,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	}
 
 	for document, atLeast := range map[string]int{
-		"tests/INDEX.md": 500, "tests/README.md": 1, "CONTRIBUTING.md": 1, "ARCHITECTURE.md": 0, "RELEASING.md": 0, "dialect/README.md": 0,
+		"tests/README.md": 1, "CONTRIBUTING.md": 1, "ARCHITECTURE.md": 0, "RELEASING.md": 0, "dialect/README.md": 0,
 	} {
 		text, err := os.ReadFile(filepath.Join(root, document))
 		require.NoError(t, err)
@@ -71,35 +71,28 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs/guarantees.md"))
 	require.NoError(t, err)
-	index, err := os.ReadFile(filepath.Join(root, "tests/INDEX.md"))
-	require.NoError(t, err)
 
-	promises := string(page)
-	tests := string(index)
-
-	numbers := func(text, pattern string) (all []string) {
-		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
-			all = append(all, m[1])
-		}
-		return all
+	var promised []string
+	for _, m := range regexp.MustCompile(`(?m)^### ([A-F][0-9]+) `).FindAllStringSubmatch(string(page), -1) {
+		promised = append(promised, m[1])
 	}
+	require.NotEmpty(t, promised)
 
-	promised := numbers(promises, `(?m)^### ([A-F][0-9]+) `)
-	const heading = `(?m)^### ([A-F][0-9]+ .*)`
-	require.Equal(t, numbers(promises, heading), numbers(tests, heading+"\n\n- `(?:Test|[A-D][0-9])"),
-		"tests/INDEX.md needs each guarantee's heading, followed by a list of tests")
+	// The cases of the conformance suite are named in tables.
+	numbers := regexp.MustCompile(`(?m)(?:^func Test|^func Fuzz|\{name: ")((?:[A-F][0-9]+_)+)`)
 
-	proved := 0
-	for path, text := range tree(t, "_test.go") {
-		for _, m := range regexp.MustCompile(`(?m)^func (?:Test|Fuzz)((?:[A-F][0-9]+_)+)`).FindAllStringSubmatch(text, -1) {
+	tested := map[string]bool{}
+	for path, text := range tree(t, ".go") {
+		for _, m := range numbers.FindAllStringSubmatch(text, -1) {
 			for number := range strings.SplitSeq(strings.TrimSuffix(m[1], "_"), "_") {
 				require.Contains(t, promised, number, "%s has a test of a promise that docs/guarantees.md does not make", path)
-				proved++
+				tested[number] = true
 			}
 		}
 	}
 
-	require.Greater(t, proved, 300)
+	untested := slices.DeleteFunc(promised, func(number string) bool { return tested[number] })
+	require.Empty(t, untested, "each guarantee needs a test whose name starts with its number")
 }
 
 // The README's Go snippets are excerpts of examples/quickstart, except that of a job, which the quickstart lacks.
