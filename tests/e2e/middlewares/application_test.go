@@ -35,9 +35,6 @@ type application struct {
 	blobs     sync.Map     // payloads by name
 	failure   atomic.Value // see step.failure; empty while the provider is up
 	recovered atomic.Bool  // no order is declined or unauditable any more
-	// mayWait is false on SQLite. A goroutine can wait for its only connection with a locked mutex, which stops the
-	// virtual time.
-	mayWait bool
 }
 
 // newMessage returns a message of an order. Two tenants use each order key.
@@ -95,16 +92,14 @@ func (a *application) handle(msg *message.Message) error {
 }
 
 func (a *application) callProvider(ctx context.Context) error {
-	if a.mayWait {
-		time.Sleep(handlerTime)
-	}
+	time.Sleep(handlerTime)
 
 	switch failure, _ := a.failure.Load().(string); {
 	case failure == "":
 		return nil
 	case failure == "panic":
 		panic(errProvider)
-	case failure == "hang" && a.mayWait:
+	case failure == "hang":
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

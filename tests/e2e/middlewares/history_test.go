@@ -129,7 +129,10 @@ func (r *recorder) record(k kind, metadata map[string]string, note string) {
 func (r *recorder) recordAt(at time.Time, k kind, metadata map[string]string, note string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e := event{at: at.Sub(r.began), kind: k, order: metadata["order"], id: metadata["id"], note: note}
+
+	// The time of a death comes from the database, which stores microseconds.
+	elapsed := at.Sub(r.began).Truncate(time.Microsecond)
+	e := event{at: elapsed, kind: k, order: metadata["order"], id: metadata["id"], note: note}
 	if k == stepBegan || len(r.events) == 0 || r.events[len(r.events)-1] != e { // all observers report one success
 		r.events = append(r.events, e)
 	}

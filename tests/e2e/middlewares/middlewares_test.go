@@ -32,20 +32,14 @@ import (
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 func TestA28_MiddlewaresSeeOnlyTheTruth(t *testing.T) {
-	t.Run("memory", func(t *testing.T) {
-		reached, defaultRun := checkSequences(t, 600, openMemory)
-		for _, s := range situations {
-			t.Logf("%4d sequences: %s", reached[s.name], s.name)
-			if defaultRun {
-				assert.Positive(t, reached[s.name], "the default run does not reach this situation: %s", s.name)
-			}
-		}
-	})
+	reached, defaultRun := checkSequences(t, 120)
 
-	t.Run("sqlite", func(t *testing.T) {
-		dir := t.TempDir()
-		checkSequences(t, 10, func(t *rapid.T, o *outage) store { return openSQLite(t, o, dir) })
-	})
+	for _, s := range situations {
+		t.Logf("%4d sequences: %s", reached[s.name], s.name)
+		if defaultRun {
+			assert.Positive(t, reached[s.name], "the default run does not reach this situation: %s", s.name)
+		}
+	}
 }
 
 // The outage opens the breaker, and the audit's failure opens it again. It then rejects the immediate retry.
@@ -61,19 +55,19 @@ func TestA28_OpenBreakerHidesNoFailureAfterTheCommit(t *testing.T) {
 
 	setRapidDefault(t, "nofailfile", true)
 	setRapidDefault(t, "checks", 5)
-	rapid.Check(t, func(t *rapid.T) {
-		rapid.SyncTest(t, func(t *rapid.T) {
-			h := execute(t, s, openMemory)
+	rapid.Check(t, func(rt *rapid.T) {
+		rapid.SyncTest(rt, func(rt *rapid.T) {
+			h := execute(t, rt, s)
 
-			require.Empty(t, violations(s, h))
-			require.Len(t, h.of(died).before(h.steps("recovery")[0]), 1)
-			require.Less(t, len(h.of(unaudited)), 3, "the delivery must not repeat until the outage is forgotten")
+			require.Empty(rt, violations(s, h))
+			require.Len(rt, h.of(died).before(h.steps("recovery")[0]), 1)
+			require.Less(rt, len(h.of(unaudited)), 3, "the delivery must not repeat until the outage is forgotten")
 		})
 	})
 }
 
 // checkSequences returns the number of sequences that reached each situation.
-func checkSequences(t *testing.T, sequences int, open func(*rapid.T, *outage) store) (reached map[string]int, defaultRun bool) {
+func checkSequences(t *testing.T, sequences int) (reached map[string]int, defaultRun bool) {
 	if testing.Short() { // rapid then divides by this factor
 		sequences *= 5
 	}
@@ -83,17 +77,17 @@ func checkSequences(t *testing.T, sequences int, open func(*rapid.T, *outage) st
 	defaultRun = setRapidDefault(t, "checks", sequences) && defaultSeed
 
 	reached = map[string]int{}
-	rapid.Check(t, func(t *rapid.T) {
-		s := sequenceGenerator.Draw(t, "sequence")
-		rapid.SyncTest(t, func(t *rapid.T) {
-			h := execute(t, s, open)
+	rapid.Check(t, func(rt *rapid.T) {
+		s := sequenceGenerator.Draw(rt, "sequence")
+		rapid.SyncTest(rt, func(rt *rapid.T) {
+			h := execute(t, rt, s)
 			if found := violations(s, h); len(found) > 0 {
 				rules := slices.Sorted(maps.Keys(found))
-				t.Logf("history:\n%s", h)
+				rt.Logf("history:\n%s", h)
 				for _, rule := range rules {
-					t.Logf("%s: %v", rule, found[rule])
+					rt.Logf("%s: %v", rule, found[rule])
 				}
-				t.Fatal(strings.Join(rules, "; ")) // without times, which vary between runs
+				rt.Fatal(strings.Join(rules, "; ")) // without times, which vary between runs
 			}
 
 			for _, situation := range situations {
@@ -107,8 +101,7 @@ func checkSequences(t *testing.T, sequences int, open func(*rapid.T, *outage) st
 	return reached, defaultRun
 }
 
-// setRapidDefault sets a flag of rapid unless the user has set it. The package does not use package harness, so that
-// it also compiles in earlier releases.
+// setRapidDefault sets a flag of rapid unless the user has set it.
 func setRapidDefault(t *testing.T, name string, value any) (applied bool) {
 	chosen := os.Getenv("RAPID_"+strings.ToUpper(name)) != ""
 	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "rapid."+name })

@@ -28,7 +28,7 @@ const (
 var backoff = []time.Duration{retryDelay, retryDelay}
 
 // startProcess runs a new router with new middlewares.
-func startProcess(app *application, s store, q *queue) (stop func() error, err error) {
+func startProcess(app *application, s *inboxstore.Store, q *queue) (stop func() error, err error) {
 	build := newRouter
 	source := &subscriber{queue: q}
 
@@ -50,11 +50,10 @@ func startProcess(app *application, s store, q *queue) (stop func() error, err e
 	return sync.OnceValue(func() error { return errors.Join(running.Close(), source.Close()) }), nil
 }
 
-func newRouter(app *application, s store, source message.Subscriber) (testutil.Router, error) {
+func newRouter(app *application, s *inboxstore.Store, source message.Subscriber) (testutil.Router, error) {
 	cfg := router.Config{
 		Inbox: s, Strict: app.Strict, Accepted: inboxstore.SubscriberConfig{Poll: poll},
-		Retry:          router.Retry{Tries: app.Tries, Pauses: backoff},
-		AcceptWarnings: []string{"database_can_lose_messages"}, // SQLite runs without fsync
+		Retry: router.Retry{Tries: app.Tries, Pauses: backoff},
 	}
 
 	if app.OnDead {
@@ -79,7 +78,7 @@ func newRouter(app *application, s store, source message.Subscriber) (testutil.R
 	return r, nil
 }
 
-func newChain(app *application, s store, source message.Subscriber) (testutil.Router, error) {
+func newChain(app *application, s *inboxstore.Store, source message.Subscriber) (testutil.Router, error) {
 	cfg := middleware.ChainConfig{
 		InboxConfig: middleware.InboxConfig{IdempotencyKey: app.idempotencyKey(), Logger: watermill.NopLogger{}},
 		Inbox:       s, Application: app.observedStack(),

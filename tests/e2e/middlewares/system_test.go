@@ -3,6 +3,7 @@ package middlewares_test
 import (
 	"context"
 	"fmt"
+	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -19,7 +20,7 @@ type system struct {
 	t      *rapid.T
 	ctx    context.Context
 	app    *application
-	store  store
+	store  *inboxstore.Store
 	outage outage
 	queue  *queue
 	stop   func() error
@@ -30,7 +31,7 @@ type system struct {
 	seenDead map[string]bool
 }
 
-func execute(t *rapid.T, seq sequence, open func(*rapid.T, *outage) store) history {
+func execute(test *testing.T, t *rapid.T, seq sequence) history {
 	s := &system{
 		t: t, ctx: context.Background(), app: &application{config: seq.config, recorder: &recorder{began: time.Now()}},
 		queue: &queue{inFlight: 1, changed: make(chan struct{}, 1)}, seenDead: map[string]bool{},
@@ -40,8 +41,7 @@ func execute(t *rapid.T, seq sequence, open func(*rapid.T, *outage) store) histo
 		s.queue.inFlight = 4
 	}
 
-	s.store = open(t, &s.outage)
-	_, s.app.mayWait = s.store.(*inboxstore.Memory)
+	s.store = openStore(test, t, &s.outage)
 	s.start()
 	defer func() { require.NoError(t, s.stop()) }()
 
