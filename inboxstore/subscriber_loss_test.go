@@ -36,7 +36,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				})
 				require.NoError(t, err)
 
-				s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
+				s := newTrackedQueue(store, store.queue.openQueue("billing"), nil)
 				claimed, err := s.Claim(ctx, queue.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]

@@ -2,55 +2,52 @@ package inboxstore
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
-// blockedStarts is a queue that counts its starts, and blocks them until release is closed.
-type blockedStarts struct {
-	queueComponent
-	calls   atomic.Int32
-	release chan struct{}
-}
-
-func (s *blockedStarts) startDelivery(context.Context, *rowClaim) (bool, error) {
-	s.calls.Add(1)
-	<-s.release
-	return true, nil
-}
-
 func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
-	const workers = 100
-	for fenced, want := range map[bool]int32{true: maxInitialStarts, false: workers} {
+	const workers = 3 * maxInitialStarts
+	for fenced, want := range map[bool]int{true: maxInitialStarts, false: workers} {
 		synctest.Test(t, func(t *testing.T) {
-			store := &blockedStarts{release: make(chan struct{})}
-			defer close(store.release)
-
+			db := testdb.New(t)
+			store := New(db.Work)
 			d := &deliverer{
 				subscriptionCtx: context.Background(),
 				startSlots:      make(chan struct{}, maxInitialStarts),
 				firstAckOrNack:  make(chan struct{}),
 			}
 
+			// Each start takes a connection, and then waits for this transaction.
+			blocker, err := db.Begin()
+			require.NoError(t, err)
+			starts := func() int { return db.Stats().InUse - 1 }
+
+			var running sync.WaitGroup
 			for range workers {
-				go func() {
-					outcome, err := d.recordStart(context.Background(), &rowClaim{store: &components{queue: store}})
+				running.Go(func() {
+					outcome, err := d.recordStart(context.Background(), &rowClaim{store: store})
 					assert.NoError(t, err)
-					assert.Equal(t, startAllowed, outcome)
-				}()
+					assert.Contains(t, []startOutcome{startAllowed, startLeaseLost}, outcome, "the claims have no rows")
+				})
 			}
 
 			synctest.Wait()
-			require.EqualValues(t, maxInitialStarts, store.calls.Load())
+			assert.Equal(t, maxInitialStarts, starts())
 
 			d.handlerFences.Store(fenced)
 			close(d.firstAckOrNack)
 			synctest.Wait()
-			require.Equal(t, want, store.calls.Load())
+			assert.Equal(t, want, starts())
+
+			require.NoError(t, blocker.Rollback())
+			running.Wait()
 		})
 	}
 }

@@ -28,7 +28,7 @@ func TestA15_TakeoverCancelsLeasedHandler(t *testing.T) {
 		})
 		require.NoError(t, err)
 
-		s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
+		s := newTrackedQueue(store, store.queue.openQueue("billing"), nil)
 		take := func() *queue.Row {
 			request := queue.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute}
 			rows, err := s.Claim(ctx, request)

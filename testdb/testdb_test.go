@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -22,6 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
@@ -59,6 +61,11 @@ func startService(t *testing.T, handle message.NoPublishHandlerFunc) *service {
 
 func (s *service) publish(t *testing.T, id string) {
 	require.NoError(t, s.bus.Publish("orders", message.NewMessage(id, nil)))
+}
+
+func (s *service) processed(t *testing.T) (n int) {
+	require.NoError(t, s.db.QueryRow("SELECT count(*) FROM inbox_messages WHERE consumer = 'billing'").Scan(&n))
+	return n
 }
 
 func succeed(*message.Message) error { return nil }
@@ -139,20 +146,16 @@ func TestSleepingHandlersTakeTurns(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			return nil
 		})
-		processed := func() (n int) {
-			require.NoError(t, s.db.QueryRow("SELECT count(*) FROM inbox_messages WHERE consumer = 'billing'").Scan(&n))
-			return n
-		}
 
 		for i := range 3 {
 			s.publish(t, strconv.Itoa(i))
 		}
 
 		time.Sleep(15 * time.Second)
-		require.Equal(t, 1, processed(), "a read does not wait for the second handler")
+		require.Equal(t, 1, s.processed(t), "a read does not wait for the second handler")
 
 		time.Sleep(20 * time.Second)
-		require.Equal(t, 3, processed())
+		require.Equal(t, 3, s.processed(t))
 		require.EqualValues(t, 3, s.runs.Load())
 	})
 }
@@ -203,5 +206,28 @@ func TestClock(t *testing.T) {
 		require.Equal(t, time.Now().UnixMicro(), now)
 		require.EqualValues(t, 24*60*60, given)
 		require.False(t, missing.Valid)
+	})
+}
+
+// The library's background work must wait for its turn in a way that lets the fake clock advance.
+func TestHandlerSleepsBesideBackgroundWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failedOnce sync.Map
+		s := startService(t, func(msg *message.Message) error {
+			time.Sleep(4 * time.Minute)
+
+			if _, hasFailed := failedOnce.LoadOrStore(msg.UUID, true); !hasFailed {
+				return middleware.RetryIn(time.Minute, errors.New("busy"))
+			}
+			return nil
+		})
+
+		for i := range 3 {
+			_, err := outboxstore.New(s.db.Work).AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(strconv.Itoa(i), nil)})
+			require.NoError(t, err)
+		}
+		time.Sleep(time.Hour)
+
+		require.Equal(t, 3, s.processed(t))
 	})
 }

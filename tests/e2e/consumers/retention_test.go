@@ -149,7 +149,7 @@ func TestDeadRetentionSparesOtherConsumers(t *testing.T) {
 
 		lagOf := func(consumers ...string) time.Duration {
 			retention := purge.Retention{Dead: day, DeadScope: &purge.Scope{Consumers: consumers}}
-			lag, err := protocol.SQL().PurgeLag(t.Context(), retention)
+			lag, err := protocol.PurgeLag()(t.Context(), retention)
 			require.NoError(t, err)
 			return lag
 		}

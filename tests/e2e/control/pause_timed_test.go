@@ -289,7 +289,7 @@ func TestF1_DeletingAnEndedPauseKeepsAConcurrentOne(t *testing.T) {
 			onSQL(t, func(t *testing.T, s stores) {
 				ctx, cancel := context.WithCancel(t.Context())
 				var removal sync.WaitGroup
-				removal.Go(func() { storeapi.InboxOf(s.inbox).SQL().Pauses.RemoveEnded(ctx, watermill.NopLogger{}) })
+				removal.Go(func() { storeapi.InboxOf(s.inbox).PauseTable().RemoveEnded(ctx, watermill.NopLogger{}) })
 				defer removal.Wait()
 				defer cancel()
 

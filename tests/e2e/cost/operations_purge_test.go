@@ -47,5 +47,5 @@ func purgeChunk(ctx context.Context, f *fixture, limit int) int64 {
 }
 
 func purgeLag(ctx context.Context, f *fixture) time.Duration {
-	return max(must(storeapi.InboxOf(f.in).SQL().PurgeLag.WithRetention(retention)(ctx)), must(storeapi.OutboxOf(f.out).PurgeLag.WithRetention(retention)(ctx)))
+	return max(must(storeapi.InboxOf(f.in).PurgeLag().WithRetention(retention)(ctx)), must(storeapi.OutboxOf(f.out).PurgeLag.WithRetention(retention)(ctx)))
 }

@@ -29,6 +29,6 @@ var registryOperations = []operation{
 		backend.Set(&keep, scope)
 
 		must(f.in.Purge(ctx, keep, page))
-		must(storeapi.InboxOf(f.in).SQL().PurgeLag(ctx, purge.Retention{Dead: retention.Dead, DeadScope: scope}))
+		must(storeapi.InboxOf(f.in).PurgeLag()(ctx, purge.Retention{Dead: retention.Dead, DeadScope: scope}))
 	}},
 }

@@ -151,7 +151,7 @@ func (b *purgeBench) drain(kind purgeKind, limit int) {
 
 func (b *purgeBench) lag(kind purgeKind) time.Duration {
 	b.t.Helper()
-	probe := storeapi.InboxOf(b.in).SQL().PurgeLag
+	probe := storeapi.InboxOf(b.in).PurgeLag()
 	if kind.table == "outbox_messages" {
 		probe = storeapi.OutboxOf(b.out).PurgeLag
 	}
