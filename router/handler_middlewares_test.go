@@ -2,6 +2,7 @@ package router_test
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 
@@ -145,7 +146,7 @@ func TestA28_RetryAroundTheOutputOfALeasedHandlerFailsIt(t *testing.T) {
 
 			dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
 			require.Contains(t, dead.LastError, event)
-			require.Contains(t, dead.LastError, "success could not be recorded")
+			require.True(t, dead.Succeeded)
 
 			b.publish(t, "in", "second")
 			testutil.Eventually(t, "the second dead letter", func() bool { return len(b.listDead(t)) == 2 })
@@ -158,4 +159,23 @@ func TestA28_RetryAroundTheOutputOfALeasedHandlerFailsIt(t *testing.T) {
 			testutil.Eventually(t, "the commit", func() bool { return b.handled(t, "h", "first") })
 		})
 	}
+}
+
+func TestA28_PoisonedRunOfALeasedHandlerIsNoSuccess(t *testing.T) {
+	b := newBench(t, func(cfg *router.Config) { cfg.Retry.MaxAttempts = 1 })
+	poisonQueue, err := wm.PoisonQueue(b.broker, "poison")
+	require.NoError(t, err)
+
+	failAfterOutput := func(msg *message.Message) ([]*message.Message, error) {
+		return nil, errors.Join(middleware.OnComplete(msg.Context(), func(context.Context) error { return nil }), errPlanned)
+	}
+	subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: router.Leased})
+	b.AddHandler("h", "in", subscriber, "out", nil, poisonQueue(wm.Retry{MaxRetries: 1}.Middleware(failAfterOutput)))
+	testutil.Run(t, b)
+
+	b.publish(t, "in", "m")
+
+	dead := b.awaitOneDead(t, inboxstore.DeadFilter{})
+	require.Contains(t, dead.LastError, "middleware_inside_transaction")
+	require.False(t, dead.Succeeded)
 }

@@ -120,7 +120,7 @@ func (p *Placement) wrap(handler message.HandlerFunc) message.HandlerFunc {
 		if c.hasPassed() {
 			produced, err = handler(msg)
 		} else {
-			produced, err = c.runMessage(msg, handler)
+			produced, err = c.runMessage(msg, handler, earlierReason)
 		}
 		if err != nil {
 			return produced, err
@@ -156,14 +156,23 @@ func (c *PlacementCheck) hasPassed() bool { return c.hadCleanRun.Load() && c.fou
 
 // Run calls handle, a run of the handler in the transaction of ctx, and returns its error. If the handler has a
 // misplaced middleware, Run returns an error that says so, and does not call handle again.
-func (c *PlacementCheck) Run(ctx context.Context, handle func() error) (err error) {
+func (c *PlacementCheck) Run(ctx context.Context, handle func() error) error {
+	return c.run(ctx, func() (succeeded bool, err error) {
+		err = handle()
+		return err == nil, err
+	})
+}
+
+// run is like Run, for a handle that can return nil although its run has not succeeded.
+func (c *PlacementCheck) run(ctx context.Context, handle func() (succeeded bool, err error)) (err error) {
 	if m := c.found.Load(); m != nil {
 		return c.refuse(ctx, m)
 	}
 
 	uses := c.usesIn(ctx)
 	if uses == nil || c.hadCleanRun.Load() {
-		return handle()
+		_, err = handle()
+		return err
 	}
 
 	// The run that reveals the middleware continues, and fails afterward. If its use of the transaction failed instead,
@@ -179,8 +188,7 @@ func (c *PlacementCheck) Run(ctx context.Context, handle func() error) (err erro
 		}
 	}()
 
-	introspect.CallInRun(func() { err = handle() })
-	succeeded = err == nil
+	introspect.CallInRun(func() { succeeded, err = handle() })
 
 	// No rollback undoes the work of a leased handler, so its success must be stored even if the run is refused.
 	if succeeded && c.isLeased && c.found.Load() != nil {
@@ -197,11 +205,15 @@ func (c *PlacementCheck) usesIn(ctx context.Context) *txmark.Uses {
 	return txmark.UsesOf(ctx)
 }
 
-// runMessage is [PlacementCheck.Run] for a handler of single messages.
-func (c *PlacementCheck) runMessage(msg *message.Message, handler message.HandlerFunc) (produced []*message.Message, err error) {
-	err = c.Run(msg.Context(), func() (err error) {
+// runMessage is [PlacementCheck.Run] for a handler of single messages. The nil of a PoisonQueue is no success.
+func (c *PlacementCheck) runMessage(
+	msg *message.Message,
+	handler message.HandlerFunc,
+	earlierReason markedReason,
+) (produced []*message.Message, err error) {
+	err = c.run(msg.Context(), func() (succeeded bool, err error) {
 		produced, err = handler(msg)
-		return err
+		return err == nil && !earlierReason.wasReplacedIn(msg), err
 	})
 	return produced, err
 }
