@@ -58,7 +58,7 @@ func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 		Grouper:     s,
 		Watcher:     s,
 		Peers:       s,
-		IsIdle:      backend.Of(f.outbox.UnitOfWork()).IsIdle,
+		IsIdle:      s.isIdle,
 
 		Owner:      cfg.Owner,
 		Topics:     cfg.Topics.filter(),
@@ -113,4 +113,9 @@ func (s *forwarderSession) run(ctx context.Context) error {
 		return errors.Join(cause, err)
 	}
 	return err
+}
+
+// isIdle reports whether a poll can be skipped. A claim also notices and logs the pauses of topics.
+func (s *forwarderSession) isIdle() bool {
+	return s.f.topicPauses.cache.Last().IsStillEmpty() && backend.Of(s.f.outbox.UnitOfWork()).IsIdle()
 }

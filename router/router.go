@@ -47,10 +47,11 @@ type Router struct {
 	health  healthState
 	outages pipeline.Outages
 
-	warningPolicy     *logline.Policy      // collects the rejected warnings of the startup
-	checkedHandlers   sync.Map             // the names of the handlers whose warnings the startup has logged
-	finishStartupOnce sync.Once            // runs finishStartup
-	formerBacklog     []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
+	warningPolicy      *logline.Policy      // collects the rejected warnings of the startup
+	checkedHandlers    sync.Map             // the names of the handlers whose warnings the startup has logged
+	isFinishingStartup atomic.Bool          // finishStartup has been called
+	startupFinished    chan struct{}        // closed when that call returns
+	formerBacklog      []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
 
 	runOrCloseCalled atomic.Bool   // Run or Close has been called
 	startupSucceeded bool          // read it only after a call of finishStartup
@@ -148,6 +149,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		store:              inspectStore(cfg),
 		explicitPoll:       explicitPoll,
 		cqrsHandlers:       cqrs,
+		startupFinished:    make(chan struct{}),
 		running:            make(chan struct{}),
 		closing:            make(chan struct{}),
 		embeddedClosing:    make(chan struct{}),

@@ -152,42 +152,47 @@ func (r *Router) usesTables() bool { return r.cfg.Inbox != nil || r.cfg.Outbox !
 // A successful startup also stores the time at which Config.Service has renamed each consumer; see recordOrDeferName.
 // That comes last, because after a failed startup the previous release keeps running under the former names.
 func (r *Router) finishStartup() {
-	r.finishStartupOnce.Do(func() {
-		ctx, cancel := r.startupQueryContext(context.Background())
-		defer cancel()
+	// A wait in sync.Once would stop the clock of a test's synctest bubble.
+	if r.isFinishingStartup.Swap(true) {
+		<-r.startupFinished
+		return
+	}
+	defer close(r.startupFinished)
 
-		r.validateInboxSubscribers(ctx)
-		r.warnOfFormerBacklog()
+	ctx, cancel := r.startupQueryContext(context.Background())
+	defer cancel()
 
-		// After a failure, the remaining handlers were not set up, so their warnings are missing.
-		if r.hasFailed() {
-			r.logPredictedRejections()
-		}
+	r.validateInboxSubscribers(ctx)
+	r.warnOfFormerBacklog()
 
-		// This is the last check, because it writes the registrations if no warning is rejected.
-		r.registerConsumers(ctx)
+	// After a failure, the remaining handlers were not set up, so their warnings are missing.
+	if r.hasFailed() {
+		r.logPredictedRejections()
+	}
 
-		rejected := unsafeSetup(r.warningPolicy.EndStartup())
+	// This is the last check, because it writes the registrations if no warning is rejected.
+	r.registerConsumers(ctx)
 
-		// A check that a stop signal has interrupted can log a warning, which says nothing about the setup.
-		wasStopped := r.isClosing() && !r.hasFailed()
-		if wasStopped {
-			r.beginClosing()
-			return
-		}
+	rejected := unsafeSetup(r.warningPolicy.EndStartup())
 
-		if rejected != nil {
-			r.failStartup(ctx, rejected)
-			return
-		}
+	// A check that a stop signal has interrupted can log a warning, which says nothing about the setup.
+	wasStopped := r.isClosing() && !r.hasFailed()
+	if wasStopped {
+		r.beginClosing()
+		return
+	}
 
-		if err := r.recordDeferredNames(ctx); err != nil {
-			r.failStartup(ctx, err)
-			return
-		}
+	if rejected != nil {
+		r.failStartup(ctx, rejected)
+		return
+	}
 
-		r.startupSucceeded = !r.isClosing()
-	})
+	if err := r.recordDeferredNames(ctx); err != nil {
+		r.failStartup(ctx, err)
+		return
+	}
+
+	r.startupSucceeded = !r.isClosing()
 }
 
 // reportStartup closes the channel of [Router.Running] if the startup has succeeded. Watermill's router must be running,

@@ -100,7 +100,7 @@ func (e *Engine) awaitRows(ctx context.Context, d time.Duration) (announced bool
 		case <-e.rowsUnblocked:
 		case <-time.After(d):
 			if e.cfg.IsIdle != nil && e.cfg.IsIdle() {
-				d = e.cfg.Poll
+				d = min(2*d, e.cfg.Poll) // as after a poll that has found nothing
 				continue
 			}
 		case <-ctx.Done():
