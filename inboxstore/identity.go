@@ -19,9 +19,6 @@ func messageIdentity(consumer, id string) identity {
 	return identity{consumer: consumer, kind: byMessageID, tenant: "", value: id}
 }
 
-// messageIdentityOf returns the identity of the key's message ID.
-func messageIdentityOf(key inbox.Key) identity { return messageIdentity(key.Consumer, key.MessageID) }
-
 // identities returns the identity of the key's message ID, followed by that of its idempotency key if it has one.
 func identities(key inbox.Key) []identity {
 	ids := []identity{messageIdentity(key.Consumer, key.MessageID)}

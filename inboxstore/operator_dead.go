@@ -312,7 +312,7 @@ func (s *Store) displacedAmong(ctx context.Context, seqs []int64) (map[int64]boo
 	return displaced, wrap("list dead messages", err)
 }
 
-// replayPage implements ReplayAllDead for both stores. It replays one page of the listed messages, without those that
+// replayPage implements ReplayAllDead. It replays one page of the listed messages, without those that
 // may repeat an effect. Those rows stay dead, so each call of a caller's loop skips the same ones again. Only the call
 // that reaches the end of the list sets Skipped, so that the caller does not count them twice.
 func replayPage(

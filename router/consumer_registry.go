@@ -24,7 +24,7 @@ const registerTimeout = 5 * time.Second
 
 // consumerRegistry holds the router's registrations.
 type consumerRegistry struct {
-	table *registry.Table // nil without a SQL inbox
+	table *registry.Table // nil without an inbox
 
 	// loadRegistry sets these fields before any handler subscribes.
 	router   registry.Router

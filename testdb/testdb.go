@@ -6,8 +6,9 @@
 //
 // The database's clock is Go's, so it works inside [testing/synctest.Test], where idle hours cost almost nothing.
 //
-// SQLite has one writer, so transactions take turns. While a handler is in its transaction, the test can read, but its
-// writes wait. Test overlapping transactions on PostgreSQL or MySQL.
+// SQLite has one writer, so transactions take turns. While a handler is in its transaction, the test can read, its
+// own transactions wait, and its other writes fail after 5 seconds. Test overlapping transactions on PostgreSQL
+// or MySQL.
 //
 // The package imports modernc.org/sqlite, which cannot be linked with another driver named "sqlite".
 package testdb
@@ -21,7 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlitefile"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlitefile"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

@@ -206,7 +206,7 @@ func (n *numberScan) keepInState(ctx context.Context, f Filter, rows []Row) ([]R
 	return rows, nil
 }
 
-// plainDeadLister is a part of the SQL inbox's protocol. Package storeapi cannot name its types.
+// plainDeadLister is a part of the inbox's protocol. Package storeapi cannot name its types.
 type plainDeadLister interface {
 	ListDeadWithoutOutcomes(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
 }

@@ -9,7 +9,7 @@ import (
 // rate and concurrency limits allow. The types in this file let package router/throttle take over that decision,
 // although the stores cannot import it. The queue receives the gate in [Options].
 
-// A Gate replaces the claims of one SQL inbox queue in one subscription. It decides which rows are leased,
+// A Gate replaces the claims of one inbox queue in one subscription. It decides which rows are leased,
 // and when. Package router/throttle implements it. Its methods are not called concurrently.
 type Gate interface {
 	// Claim leases rows in a separate transaction, and returns their sequence numbers.

@@ -16,12 +16,12 @@ type ClaimOptions struct {
 	// the filter since. Cursors belong to a filter, so the store then drops them and searches all rows.
 	FormerFilter *TopicFilter
 
-	// Topic limits a SQL inbox queue to the rows of one topic, and the rows that any handler of the
+	// Topic limits an inbox queue to the rows of one topic, and the rows that any handler of the
 	// consumer can receive. A dialect with only the older claim statement ignores it.
 	Topic string
-	// OnExpiredLease, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
+	// OnExpiredLease, if set, is called for each row of an inbox queue whose expired lease the claim has taken over.
 	// started is true if the row records that the delivery under the expired lease had started.
 	OnExpiredLease func(seq int64, started bool)
-	// Gate, if set, replaces the claim of a SQL inbox queue. Package throttle uses it to enforce its limits.
+	// Gate, if set, replaces the claim of an inbox queue. Package throttle uses it to enforce its limits.
 	Gate Gate
 }

@@ -3,7 +3,6 @@ package purge
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -172,11 +171,6 @@ type Retention struct {
 
 // A Scope limits a retention to some consumers. A nil Scope includes all of them.
 type Scope struct{ Consumers []string }
-
-// Includes reports whether the retention applies to consumer.
-func (s *Scope) Includes(consumer string) bool {
-	return s == nil || slices.Contains(s.Consumers, consumer)
-}
 
 // A LagFunc measures a store's purge lag under the given retention periods; see [Series.Lag].
 type LagFunc func(context.Context, Retention) (time.Duration, error)

@@ -70,7 +70,8 @@ func (m *machine) resumeConsumer(name string) call {
 
 	end := m.model.pauseEnds[name]
 	delete(m.model.pauseEnds, name)
-	if table := storeapi.InboxOf(m.sys.inbox).PauseTable(); table != nil && end.isReached {
+	if end.isReached {
+		table := storeapi.InboxOf(m.sys.inbox).PauseTable()
 		m.logf("the pause reaches its end")
 		m.counts["a pause reaches its end"]++
 		return func() error { return table.Age(m.ctx, name, end.length) }

@@ -94,12 +94,12 @@ func (a *application) handle(msg *message.Message) error {
 func (a *application) callProvider(ctx context.Context) error {
 	time.Sleep(handlerTime)
 
-	switch failure, _ := a.failure.Load().(string); {
-	case failure == "":
+	switch failure, _ := a.failure.Load().(string); failure {
+	case "":
 		return nil
-	case failure == "panic":
+	case "panic":
 		panic(errProvider)
-	case failure == "hang":
+	case "hang":
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
