@@ -107,7 +107,7 @@ func TestA18_LagRisesIfThePurgeDoesNotComplete(t *testing.T) {
 			go func() {
 				done <- Loop{
 					Every: 10 * time.Minute, Chunk: 10, Pace: &Pacer{unlimited: true}, Purge: c.purge, OnError: func(error) {},
-					Lag: LagFunc(nil).WithRetention(Retention{}), Provider: provider, Gauge: telemetry.InboxPurgeLag,
+					Lag: func(context.Context) (time.Duration, error) { return 0, nil }, Provider: provider, Gauge: telemetry.InboxPurgeLag,
 					Purged: telemetry.NewPurged(nil).Inbox,
 				}.Run(ctx)
 			}()

@@ -175,15 +175,9 @@ type Scope struct{ Consumers []string }
 // A LagFunc measures a store's purge lag under the given retention periods; see [Series.Lag].
 type LagFunc func(context.Context, Retention) (time.Duration, error)
 
-// WithRetention binds p to retention, which gives the form that [Loop.Lag] needs. p is nil for a store that cannot
-// measure its lag, and the returned function then reports 0.
+// WithRetention binds p to retention, which gives the form that [Loop.Lag] needs.
 func (p LagFunc) WithRetention(retention Retention) func(context.Context) (time.Duration, error) {
-	return func(ctx context.Context) (time.Duration, error) {
-		if p == nil {
-			return 0, nil
-		}
-		return p(ctx, retention)
-	}
+	return func(ctx context.Context) (time.Duration, error) { return p(ctx, retention) }
 }
 
 // Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row. It reads in a new
