@@ -3,7 +3,11 @@ package testdb
 import (
 	"context"
 	"database/sql/driver"
+	"errors"
 	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // connector opens the connections of one database.
@@ -30,6 +34,29 @@ func (c *connector) Connect(context.Context) (driver.Conn, error) {
 		return nil, err
 	}
 	return &conn{sqliteConn: opened.(sqliteConn), connector: c}, nil
+}
+
+// nestedWait limits the wait of a transaction that is begun inside a unit of work, as SQLite's busy timeout would.
+const nestedWait = 5 * time.Second
+
+var errNested = errors.New("testdb: the database is locked, and this transaction was begun inside a handler or a Do " +
+	"callback, which may hold the lock; pass that callback's context to Do")
+
+// takeTurn waits until no other transaction has the write lock.
+func (c *connector) takeTurn(ctx context.Context) error {
+	var limit <-chan time.Time
+	if introspect.InUnitOfWork() {
+		limit = time.After(nestedWait)
+	}
+
+	select {
+	case c.writeTurn <- struct{}{}:
+		return nil
+	case <-limit:
+		return errNested
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // sqliteConn has the methods of the driver's connections that database/sql calls.
@@ -60,13 +87,11 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		return c.sqliteConn.BeginTx(ctx, opts)
 	}
 
-	turn := c.connector.writeTurn
-	select {
-	case turn <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := c.connector.takeTurn(ctx); err != nil {
+		return nil, err
 	}
 
+	turn := c.connector.writeTurn
 	tx, err := c.sqliteConn.BeginTx(ctx, opts)
 	if err != nil {
 		<-turn

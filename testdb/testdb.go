@@ -4,11 +4,12 @@
 //	inbox := inboxstore.New(db.Work)
 //	outbox := outboxstore.New(db.Work)
 //
-// The database's clock is Go's, so it works inside [testing/synctest.Test], where idle hours cost almost nothing.
+// The stores read Go's clock on it, so they work inside [testing/synctest.Test], where an idle hour takes a fraction of
+// a second. In your own SQL, CURRENT_TIMESTAMP and datetime('now') still return the real time.
 //
-// SQLite has one writer, so transactions take turns. While a handler is in its transaction, the test can read, its
-// own transactions wait, and its other writes fail after 5 seconds. Test overlapping transactions on PostgreSQL
-// or MySQL.
+// SQLite has one writer, so transactions take turns. While a handler is in its transaction, the test can read, and its
+// own transactions wait. A write outside a transaction waits at most 5 seconds. Test overlapping transactions on
+// PostgreSQL or MySQL.
 //
 // The package imports modernc.org/sqlite, which cannot be linked with another driver named "sqlite".
 package testdb
@@ -39,7 +40,8 @@ type DB struct {
 // maxIdleConns is high, because each new connection parses the schema.
 const maxIdleConns = 16
 
-// New returns an empty database, which is deleted when the test ends. With synctest, call it inside the bubble.
+// New returns an empty database, which is deleted when the test ends. With synctest, call it inside the bubble,
+// or a handler that sleeps can stop the fake clock.
 //
 // No other process can use the database, so a router on it writes no heartbeats.
 func New(t testing.TB) *DB {

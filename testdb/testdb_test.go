@@ -231,3 +231,15 @@ func TestHandlerSleepsBesideBackgroundWork(t *testing.T) {
 		require.Equal(t, 3, s.processed(t))
 	})
 }
+
+func TestTransactionInsideAnotherFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		work := testdb.New(t).Work
+
+		err := work.Do(t.Context(), func(context.Context) error {
+			return work.Do(context.Background(), func(context.Context) error { return nil })
+		})
+
+		require.ErrorContains(t, err, "pass that callback's context to Do")
+	})
+}
