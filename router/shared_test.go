@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,7 +33,8 @@ import (
 // bulkInsertInbox inserts the inbox rows of a shared transaction before any handler runs, like the Postgres store.
 type bulkInsertInbox struct {
 	storeapi.Inbox
-	store router.Inbox
+	store        router.Inbox
+	wasUnwrapped atomic.Bool
 }
 
 func (a *bulkInsertInbox) TryBeginShared(
@@ -50,8 +52,14 @@ func withBulkInsert(store router.Inbox) router.Inbox {
 	return protocol.store
 }
 
-// Unwrapped makes the store count as no wrapper, whose rows would be inserted one by one.
-func (a *bulkInsertInbox) Unwrapped() any { return a.store }
+// Unwrapped makes the store count as no wrapper, whose rows would be inserted one by one. The first caller is
+// router.New, which needs the real store.
+func (a *bulkInsertInbox) Unwrapped() any {
+	if !a.wasUnwrapped.Swap(true) {
+		return a.Inbox.Unwrapped()
+	}
+	return a.store
+}
 
 func TestA3_A21_C12_HandlerWhoseMessagesShareTransactions(t *testing.T) {
 	t.Run("rows one by one", func(t *testing.T) { messagesShare(t, func(*router.Config) {}) })
