@@ -28,8 +28,9 @@ func TestRareSequencesMatchModel(t *testing.T) {
 			cfg.Tries = 1
 			cfg.MaxAttempts = 2
 
+			db := openDatabase(t, "sqlite")
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
-				m := newMachine(t, cfg, nil, coverage{})
+				m := newMachine(t, cfg, db, coverage{})
 				sequence.run(m)
 				m.drain()
 			})
