@@ -282,18 +282,29 @@ func TestF4_ScheduleFailsWhileItsDefinitionsAreMissing(t *testing.T) {
 func TestF4_DefinitionsAreFoundByIndex(t *testing.T) {
 	renameCostDatabases(t, func(t *testing.T, d *harness.Database) {
 		const table = "outbox_messages_recurring"
-		renameCostExec(t, d, `INSERT INTO `+table+` (schedule, name, cron, zone_hash, topic_hash, payload_hash)
-			SELECT i, i, '', '', '', '' FROM `+renameCostNumbers())
+		fill := func() {
+			renameCostExec(t, d, `INSERT INTO `+table+` (schedule, name, cron, zone_hash, topic_hash, payload_hash)
+				SELECT i, i, '', '', '', '' FROM `+renameCostNumbers())
+		}
 
 		if d.Engine == "sqlite" {
+			fill()
 			renameCostRequireSearch(t, d, "recurring_definitions.sql", "definitions", "job")
 			return
 		}
 
-		before := renameCostRead(t, d, table)
 		s := storesOf(d)
 		r := recurringDeployments{newRecurringReplicas(t, s), s}
-		r.run("", router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs", CatchUp: 1}, r.current("job"))
-		require.Less(t, renameCostRead(t, d, table)-before, renameCostRows/2)
+		readsOfRouter := func(schedule string) int {
+			before := renameCostRead(t, d, table)
+			r.run("", router.Recurring{Name: schedule, Cron: "@yearly", Topic: "jobs", CatchUp: 1}, r.current(schedule))
+			return renameCostRead(t, d, table) - before
+		}
+
+		// MariaDB also counts the catalog's rows, which the router reads at startup.
+		onEmptyTable := readsOfRouter("first")
+		fill()
+
+		require.Less(t, readsOfRouter("job")-onEmptyTable, renameCostRows/4)
 	})
 }
