@@ -118,9 +118,9 @@ var middlewareScenarios = []scenario{
 	{
 		name:    "A28 B14 Retry around the output of a leased handler",
 		needs:   noTransaction,
-		handler: []action{inRetry(complete(writeResult("a")))},
-		then:    seeResults,
-		want:    succeededAndDead.but(outcome{seen: "results []"}),
+		handler: []action{fail, inRetry(complete(writeResult("a")))},
+		then:    all(redeploy, (*cell).retry, seeResults),
+		want:    succeededAndDead.but(outcome{runs: "a a", seen: "results []"}),
 	},
 	{
 		name:    "A28 Retry around a leased handler without output",
