@@ -247,6 +247,7 @@ func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
 			return nil
 		})
 		testutil.Run(t, b)
+		synctest.Wait() // the first claims need the connection too
 		b.publish(t, "orders", "slow")
 
 		for range 6 {
