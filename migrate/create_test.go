@@ -91,9 +91,15 @@ func TestD3_CreationRacesWithTheMigrations(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
 
+		// On SQLite, the previous release takes no lock, and can apply a migration that another process has passed.
+		other := schematest.Replaying(d.dialect)
+		if d.dialect.Name == dialect.SQLite.Name {
+			other = d.dialect
+		}
+
 		var replicas sync.WaitGroup
 		for range 2 {
-			for _, release := range []dialect.Dialect{schematest.Replaying(d.dialect), d.dialect} {
+			for _, release := range []dialect.Dialect{other, d.dialect} {
 				pool := open(t, driver, dsn, 1)
 				replicas.Go(func() { assert.NoError(t, migrate.Up(t.Context(), pool, release)) })
 			}
