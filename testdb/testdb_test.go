@@ -96,7 +96,7 @@ func TestIdleHourCostsFewUses(t *testing.T) {
 	})
 }
 
-// Stores on another unit of work wake nobody, so only a poll can find their rows.
+// A store on another unit of work does not wake the router, so only a poll can find its rows.
 func TestPollFindsRowsAfterAnIdleHour(t *testing.T) {
 	stores := map[string]func(context.Context, *uow.UnitOfWork, *message.Message) error{
 		"outbox": func(ctx context.Context, work *uow.UnitOfWork, msg *message.Message) error {
