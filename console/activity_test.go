@@ -13,10 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -75,7 +75,7 @@ func TestE10_MessagePageShowsAttempts(t *testing.T) {
 	require.NotContains(t, b.get(t, "outbox/1", http.StatusOK), "Last attempts")
 	claimed, err := b.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)
-	_, err = queueapi.Of(b.outbox).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange"}})
+	_, err = queuetest.Of(b.outbox).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange"}})
 	require.NoError(t, err)
 	require.Regexp(t, `(?s)no exchange.*Attempt 1, .*same error as at the top`, b.get(t, "outbox/1", http.StatusOK))
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -151,7 +151,7 @@ func TestE1_RefusedMessagesThatAreDue(t *testing.T) {
 	claimed, err := b.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)
 
-	_, err = queueapi.Of(b.outbox).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 10}})
+	_, err = queuetest.Of(b.outbox).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 10}})
 	require.NoError(t, err)
 	page := b.get(t, "failures", http.StatusOK)
 	link := regexp.MustCompile(`class="open" href="\./([^"]*)"`).FindStringSubmatch(page)

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -38,7 +37,7 @@ func rejectNext(t *testing.T, queue outboxstore.Source, delay time.Duration) {
 	claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "worker", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)
 	require.Len(t, claimed, 1)
-	_, err = queueapi.Of(queue).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no server", Allowed: 10, Delay: delay}})
+	_, err = queuetest.Of(queue).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no server", Allowed: 10, Delay: delay}})
 	require.NoError(t, err)
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -215,7 +214,7 @@ func (l leaseLosingSource) Renew(ctx context.Context, leases []outboxstore.Lease
 	for _, lease := range leases { // releasing a row invalidates its lease token
 		_, _ = l.Release(ctx, []outboxstore.Release{{Lease: lease}})
 	}
-	return queueapi.Of(l.Store).Renew(ctx, leases, time.Minute)
+	return queuetest.Of(l.Store).Renew(ctx, leases, time.Minute)
 }
 
 // D5: Run returns after cancellation, even if every worker is blocked and leases were lost repeatedly.

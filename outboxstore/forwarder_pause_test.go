@@ -10,7 +10,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -35,7 +34,7 @@ func (r *rejectedSource) Claim(ctx context.Context, request outboxstore.ClaimReq
 
 func (r *rejectedSource) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
 	r.delay = rejections[0].Delay
-	return queueapi.Of(r.Store).Reject(ctx, rejections)
+	return queuetest.Of(r.Store).Reject(ctx, rejections)
 }
 
 // C5: the backoff doubles with each rejection, up to MaxRetry. Large rejection counts do not overflow it.

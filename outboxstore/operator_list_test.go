@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -62,7 +62,7 @@ func newStoreWithEditedRow(t *testing.T, interval string) *outboxstore.Store {
 	claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
 	require.Len(t, claimed, 1)
-	_, err = queueapi.Of(store).Reject(ctx, []storage.Rejection{{Lease: claimed[0].Lease, Error: "too large", Allowed: 1}})
+	_, err = queuetest.Of(store).Reject(ctx, []storage.Rejection{{Lease: claimed[0].Lease, Error: "too large", Allowed: 1}})
 	require.NoError(t, err)
 	_, err = store.Edit(ctx, claimed[0].Lease.Seq, outboxstore.Edit{Payload: []byte("x"), By: "ann"})
 	require.NoError(t, err)

@@ -35,7 +35,6 @@ func (p sqlProtocol) Reject(ctx context.Context, rejections []storage.Rejection)
 func (p sqlProtocol) ExamineKeys(keys []string) { p.store.queue.Cursors().EnqueueKeys(keys) }
 func (p sqlProtocol) Wake() <-chan struct{}     { return p.store.queue.Wake() }
 func (p sqlProtocol) WakeUp()                   { p.store.queue.WakeUp() }
-func (p sqlProtocol) WakeAtCursors()            { p.store.queue.WakeAtCursors() }
 
 func (p sqlProtocol) Collect(ctx context.Context) (context.Context, func(context.Context) error) {
 	return collect(ctx, p.store)

@@ -6,47 +6,18 @@ package queueapi
 
 import (
 	"context"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // api has no state, so the handle of a zero Store provides it.
 var api = backend.Of(new(outboxstore.Store))
 
-// Protocol has the operations that every outbox has, beside its exported methods.
-type Protocol struct{ store outboxstore.Source }
-
-// Of returns the protocol of store, which must have passed its Validate method.
-func Of(store outboxstore.Source) Protocol { return Protocol{store: store} }
-
-// Renew is [storeapi.OutboxProtocol.Renew].
-func (p Protocol) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
-	list := make([]storage.Lease, len(leases))
-	for i, l := range leases {
-		list[i] = l
-	}
-	return storeapi.OutboxOf(p.store).Renew(ctx, list, lease)
-}
-
-// Reject is [storeapi.OutboxProtocol.Reject].
-func (p Protocol) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
-	return storeapi.OutboxOf(p.store).Reject(ctx, rejections)
-}
-
-// WakeUp is [storeapi.OutboxProtocol.WakeUp].
-func (p Protocol) WakeUp() { storeapi.OutboxOf(p.store).WakeUp() }
-
-// WakeAtCursors is [storeapi.OutboxProtocol.WakeAtCursors].
-func (p Protocol) WakeAtCursors() { storeapi.OutboxOf(p.store).WakeAtCursors() }
-
-// CheckEnvelopes validates envelopes as Append does, without writing them, and returns the errors joined.
-func (p Protocol) CheckEnvelopes(envelopes ...outboxstore.Envelope) error {
-	return api.CheckEnvelopes(p.store, envelopes)
+// CheckEnvelopes validates envelopes as the outbox's Append does, without writing them, and returns the errors joined.
+func CheckEnvelopes(outbox outboxstore.Source, envelopes ...outboxstore.Envelope) error {
+	return api.CheckEnvelopes(outbox, envelopes)
 }
 
 // Unwrap returns the store that outbox is or embeds.

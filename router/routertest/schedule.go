@@ -8,7 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
@@ -184,7 +184,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 
 			// A forwarder's claim usually resumes at the due time where the last claim stopped, and can miss a row
 			// whose due_at the clock has rewritten. WakeUp makes the next claim search all rows.
-			queueapi.Of(h.Outbox).WakeUp()
+			storeapi.OutboxOf(h.Outbox).WakeUp()
 		}
 
 		// A due row may be unable to start, for example behind an earlier row with its key. The claim then changes no

@@ -11,10 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -235,7 +235,7 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 	}
 
 	for _, payload := range []string{"one", "two"} {
-		_, err = queueapi.Of(store).Reject(t.Context(), []storage.Rejection{{
+		_, err = queuetest.Of(store).Reject(t.Context(), []storage.Rejection{{
 			Lease:   claim().Lease,
 			Error:   "too large",
 			Allowed: 1,

@@ -11,9 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -152,7 +152,7 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 		})
 		require.NoError(t, err)
 
-		_, err = queueapi.Of(store).Reject(t.Context(), []storage.Rejection{
+		_, err = queuetest.Of(store).Reject(t.Context(), []storage.Rejection{
 			{
 				Lease:   claimed[0].Lease,
 				Error:   fmt.Sprintf("504 no exchange %d", i),
@@ -170,7 +170,7 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 	claim := outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute}
 	claimed, err := store.Claim(t.Context(), claim)
 	require.NoError(t, err)
-	_, err = queueapi.Of(store).Reject(t.Context(), []storage.Rejection{{
+	_, err = queuetest.Of(store).Reject(t.Context(), []storage.Rejection{{
 		Lease:   claimed[0].Lease,
 		Error:   "504 no exchange 4",
 		Allowed: 2,

@@ -13,10 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -490,12 +490,12 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	requireFound(t, store, inbox.Lookup{MessageID: "m"},
 		"running in the outbox for topic orders (#N), leased by a forwarder until T")
 
-	_, err := queueapi.Of(store).Reject(t.Context(), []storage.Rejection{{Lease: lease, Error: "no exchange", Allowed: 2}})
+	_, err := queuetest.Of(store).Reject(t.Context(), []storage.Rejection{{Lease: lease, Error: "no exchange", Allowed: 2}})
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "m"},
 		"retrying in the outbox for topic orders (#N), next attempt due since T; rejected once: no exchange")
 
-	_, err = queueapi.Of(store).Reject(t.Context(), []storage.Rejection{{
+	_, err = queuetest.Of(store).Reject(t.Context(), []storage.Rejection{{
 		Lease:   claim(time.Minute),
 		Error:   "no exchange",
 		Allowed: 2,

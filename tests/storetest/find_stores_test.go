@@ -15,10 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 )
@@ -70,7 +70,7 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
-	_, err = queueapi.Of(store).Reject(t.Context(), []storage.Rejection{{
+	_, err = queuetest.Of(store).Reject(t.Context(), []storage.Rejection{{
 		Lease:   claimed[0].Lease,
 		Error:   "too large",
 		Allowed: 1,

@@ -10,9 +10,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -260,7 +260,7 @@ func (b *outboxBench) makeDead(t testing.TB, ids ...string) {
 			rejections = append(rejections, storage.Rejection{Lease: c.Lease, Error: "no to " + id, Allowed: 1})
 		}
 
-		_, err := queueapi.Of(b).Reject(context.Background(), rejections)
+		_, err := queuetest.Of(b).Reject(context.Background(), rejections)
 		require.NoError(t, err)
 		_, err = b.Release(context.Background(), releases)
 		require.NoError(t, err)

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -164,7 +164,7 @@ func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 	require.Empty(t, b.claimUpTo(t, 10))
 
 	// a1 is rejected and will be retried in an hour, which blocks its ordering key.
-	_, err = queueapi.Of(b).Reject(t.Context(), []storage.Rejection{{Lease: leaseOf["a1"], Delay: time.Hour, Allowed: 5}})
+	_, err = queuetest.Of(b).Reject(t.Context(), []storage.Rejection{{Lease: leaseOf["a1"], Delay: time.Hour, Allowed: 5}})
 	require.NoError(t, err)
 	require.Empty(t, b.claimUpTo(t, 10))
 
@@ -231,7 +231,7 @@ func deadRowLetsItsKeyGoOn(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("1", "k"), keyed("2", "k"))
 
 	out := b.claimUpTo(t, 1)
-	_, err := queueapi.Of(b).Reject(t.Context(), []storage.Rejection{{Lease: out[0].Lease, Error: "no", Allowed: 1}})
+	_, err := queuetest.Of(b).Reject(t.Context(), []storage.Rejection{{Lease: out[0].Lease, Error: "no", Allowed: 1}})
 	require.NoError(t, err)
 
 	assert.Equal(t, []string{"2"}, ids(b.claimUpTo(t, 10)))

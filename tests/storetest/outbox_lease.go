@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -55,11 +55,11 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	claimed, err := b.Claim(t.Context(), short)
 	require.NoError(t, err)
 
-	n, err := queueapi.Of(b).Renew(t.Context(), leases(claimed), time.Minute)
+	n, err := queuetest.Of(b).Renew(t.Context(), leases(claimed), time.Minute)
 	require.NoError(t, err)
 	assert.Equal(t, 1, n)
 
-	_, err = queueapi.Of(b).Renew(t.Context(), []outboxstore.Lease{{Seq: claimed[0].Lease.Seq, Receipt: "stale"}}, time.Minute)
+	_, err = queuetest.Of(b).Renew(t.Context(), []outboxstore.Lease{{Seq: claimed[0].Lease.Seq, Receipt: "stale"}}, time.Minute)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a renewal needs the current lease token")
 
 	time.Sleep(150 * time.Millisecond) // outlast the original lease; there is no event to wait for
@@ -67,7 +67,7 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 
 	_, err = b.Complete(t.Context(), leases(claimed), retainRows)
 	require.NoError(t, err)
-	_, err = queueapi.Of(b).Renew(t.Context(), leases(claimed), time.Minute)
+	_, err = queuetest.Of(b).Renew(t.Context(), leases(claimed), time.Minute)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 }
 
@@ -81,7 +81,7 @@ func writeBackOutlivesTheCallersContext(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	_, err = b.Release(ctx, []outboxstore.Release{{Lease: claimed[1].Lease}})
 	require.NoError(t, err)
-	_, err = queueapi.Of(b).Reject(ctx, []storage.Rejection{{Lease: claimed[2].Lease, Allowed: 2}})
+	_, err = queuetest.Of(b).Reject(ctx, []storage.Rejection{{Lease: claimed[2].Lease, Allowed: 2}})
 	require.NoError(t, err)
 	assert.Equal(t, []string{"b", "c"}, ids(b.claimUpTo(t, 10)))
 
@@ -101,7 +101,7 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 		claimed := b.claimUpTo(t, 1)
 		require.Len(t, claimed, 1)
 		assert.Equal(t, i, claimed[0].Rejections)
-		_, err := queueapi.Of(b).Reject(t.Context(), []storage.Rejection{{
+		_, err := queuetest.Of(b).Reject(t.Context(), []storage.Rejection{{
 			Lease:   claimed[0].Lease,
 			Error:   "\x00\xff" + strings.Repeat("e", 5000),
 			Allowed: 3,
@@ -123,7 +123,7 @@ func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
 	claimed := b.claimUpTo(t, 1)
 
-	_, err := queueapi.Of(b).Reject(t.Context(), []storage.Rejection{{
+	_, err := queuetest.Of(b).Reject(t.Context(), []storage.Rejection{{
 		Lease:   claimed[0].Lease,
 		Error:   "panic",
 		Allowed: 2,
@@ -132,7 +132,7 @@ func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	require.Empty(t, b.claimUpTo(t, 1))
 
-	_, err = queueapi.Of(b).Reject(t.Context(), []storage.Rejection{{
+	_, err = queuetest.Of(b).Reject(t.Context(), []storage.Rejection{{
 		Lease:   claimed[0].Lease,
 		Error:   "panic",
 		Allowed: 2,
@@ -152,7 +152,7 @@ func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) 
 	_, err := b.Complete(t.Context(), leases(out)[:2], retainRows)
 	require.NoError(t, err)
 
-	_, err = queueapi.Of(b).Reject(t.Context(), []storage.Rejection{{Lease: out[2].Lease, Allowed: 1}})
+	_, err = queuetest.Of(b).Reject(t.Context(), []storage.Rejection{{Lease: out[2].Lease, Allowed: 1}})
 	require.NoError(t, err)
 
 	b.add(t, envelope("leased"))
@@ -201,7 +201,7 @@ func claimRequestIsChecked(t *testing.T, b *outboxBench) {
 		require.ErrorContains(t, err, field)
 	}
 
-	_, err = queueapi.Of(b).Renew(t.Context(), nil, 0)
+	_, err = queuetest.Of(b).Renew(t.Context(), nil, 0)
 	require.Error(t, err)
 	require.NotErrorIs(t, errors.Unwrap(err), outboxstore.ErrLeaseLost)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -348,7 +347,7 @@ func (r *renewalCounter) Renew(ctx context.Context, leases []outboxstore.Lease, 
 		counter.Add(1)
 	}
 
-	n, err := queueapi.Of(r.Source).Renew(ctx, leases, lease)
+	n, err := queuetest.Of(r.Source).Renew(ctx, leases, lease)
 	if errors.Is(err, outboxstore.ErrLeaseLost) {
 		r.lost.Store(true)
 	}

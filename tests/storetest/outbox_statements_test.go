@@ -10,7 +10,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -87,8 +86,8 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			}
 
 			lease := func(i int) []outboxstore.Lease { return []outboxstore.Lease{first[i].Lease} }
-			requireOneChanged(queueapi.Of(s).Renew(ctx, lease(0), time.Hour))
-			requireOneChanged(queueapi.Of(s).Reject(ctx, []storage.Rejection{{
+			requireOneChanged(queuetest.Of(s).Renew(ctx, lease(0), time.Hour))
+			requireOneChanged(queuetest.Of(s).Reject(ctx, []storage.Rejection{{
 				Lease:   first[0].Lease,
 				Error:   hostile,
 				Allowed: 1,
@@ -120,7 +119,7 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 
 			for _, c := range claim(1002 - 3) { // one is completed, one removed, one released for later
 				if c.Envelope.Topic == hostile {
-					requireOneChanged(queueapi.Of(s).Reject(ctx, []storage.Rejection{{Lease: c.Lease, Error: "no", Allowed: 1}}))
+					requireOneChanged(queuetest.Of(s).Reject(ctx, []storage.Rejection{{Lease: c.Lease, Error: "no", Allowed: 1}}))
 				}
 			}
 

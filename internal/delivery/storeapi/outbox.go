@@ -40,8 +40,6 @@ type OutboxProtocol interface {
 	// WakeUp signals that channel, and makes the next claim search all due times. Call it after making rows due without
 	// Append.
 	WakeUp()
-	// WakeAtCursors signals that channel too, but lets the next claim resume where the last one stopped, which is cheaper.
-	WakeAtCursors()
 
 	// Collect is for handlers that run outside a transaction. It returns a context in which the store's publisher
 	// buffers messages in memory instead of inserting them. Cancel and Reschedule apply to the buffered messages if they

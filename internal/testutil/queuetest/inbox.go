@@ -26,7 +26,7 @@ type Queue interface {
 // types of an outbox. It reports lost leases in a [*queue.LostLeasesError].
 type InboxQueue struct {
 	storeapi.OutboxHandle
-	queueapi.Protocol
+	Protocol
 	nested // an outbox, which supplies UnitOfWork, Validate and the unexported methods of a Source
 
 	db       *sqlrun.Runner
@@ -44,7 +44,7 @@ func Inbox(work *uow.UnitOfWork, name string) *InboxQueue {
 		appender: queueapi.NewAppender(table),
 	}
 	q.OutboxHandle = storeapi.Outbox{OutboxProtocol: inboxProtocol{q.rows}}.Handle()
-	q.Protocol = queueapi.Of(q)
+	q.Protocol = Of(q)
 	return q
 }
 

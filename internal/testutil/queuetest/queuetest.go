@@ -12,6 +12,29 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// Protocol has the operations that an outbox does not export.
+type Protocol struct{ store outboxstore.Source }
+
+// Of returns the protocol of store, which must have passed its Validate method.
+func Of(store outboxstore.Source) Protocol { return Protocol{store: store} }
+
+// Renew is [storeapi.OutboxProtocol.Renew].
+func (p Protocol) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
+	list := make([]storage.Lease, len(leases))
+	for i, l := range leases {
+		list[i] = l
+	}
+	return storeapi.OutboxOf(p.store).Renew(ctx, list, lease)
+}
+
+// Reject is [storeapi.OutboxProtocol.Reject].
+func (p Protocol) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
+	return storeapi.OutboxOf(p.store).Reject(ctx, rejections)
+}
+
+// WakeUp is [storeapi.OutboxProtocol.WakeUp].
+func (p Protocol) WakeUp() { storeapi.OutboxOf(p.store).WakeUp() }
+
 // WithOptions returns request with the fields that only the library sets.
 func WithOptions(request outboxstore.ClaimRequest, opts storage.ClaimOptions) outboxstore.ClaimRequest {
 	backend.Set(&request, opts)
@@ -31,7 +54,7 @@ type Rejecter interface {
 }
 
 // Intercept returns a source through which a forwarder also calls the Renew method of a [Renewer], and the Reject method of
-// a [Rejecter]. Those methods reach the store with queueapi.Of.
+// a [Rejecter]. Those methods reach the store with [Of].
 func Intercept(wrapper outboxstore.Source) outboxstore.Source {
 	api := storeapi.OutboxOf(wrapper)
 	api.OutboxProtocol = protocol{OutboxProtocol: api.OutboxProtocol, wrapper: wrapper}

@@ -18,10 +18,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -52,11 +52,11 @@ func attemptsReject(t *testing.T, s stores, cause string) (rejections []storage.
 		rejections = append(rejections, storage.Rejection{Lease: c.Lease, Error: cause, Allowed: 100})
 	}
 
-	n, err := queueapi.Of(s.outbox).Reject(t.Context(), rejections)
+	n, err := queuetest.Of(s.outbox).Reject(t.Context(), rejections)
 	require.NoError(t, err)
 	require.Len(t, claimed, n)
 
-	queueapi.Of(s.outbox.(*outboxstore.Store)).WakeUp()
+	queuetest.Of(s.outbox.(*outboxstore.Store)).WakeUp()
 	return rejections
 }
 
@@ -158,7 +158,7 @@ func TestE10_AttemptsAreBounded(t *testing.T) {
 func TestE10_NoAttemptAfterALostLease(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		attemptsAppend(t, s, "m")
-		_, err := queueapi.Of(s.outbox).Reject(t.Context(), attemptsReject(t, s, "first"))
+		_, err := queuetest.Of(s.outbox).Reject(t.Context(), attemptsReject(t, s, "first"))
 		require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 		require.Equal(t, []string{"1 first"}, attemptTexts(t, s.outbox, "orders", "m"))
 
@@ -264,11 +264,11 @@ func TestF7_RejectionFailsWithoutTheHistory(t *testing.T) {
 	rejections := []storage.Rejection{{Lease: o.running(outboxEnvelope("m")), Error: "error", Allowed: 1}}
 
 	outboxExec(t, s.db, "ALTER TABLE inbox_schema_attempts RENAME TO hidden")
-	_, err := queueapi.Of(o).Reject(t.Context(), rejections)
+	_, err := queuetest.Of(o).Reject(t.Context(), rejections)
 	require.ErrorContains(t, err, "inbox_schema_attempts")
 
 	outboxExec(t, s.db, "ALTER TABLE hidden RENAME TO inbox_schema_attempts")
-	_, err = queueapi.Of(o).Reject(t.Context(), rejections)
+	_, err = queuetest.Of(o).Reject(t.Context(), rejections)
 	require.NoError(t, err)
 	require.Equal(t, []string{"1 error"}, attemptTexts(t, s.outbox, "orders", "m"))
 }

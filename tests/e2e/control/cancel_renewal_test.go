@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -117,7 +116,7 @@ func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
 		renew := func(queue *queuetest.InboxQueue, l outboxstore.Lease) (int, error) {
-			return queueapi.Of(queue).Renew(ctx, []outboxstore.Lease{l}, time.Hour)
+			return queuetest.Of(queue).Renew(ctx, []outboxstore.Lease{l}, time.Hour)
 		}
 		release := func(queue *queuetest.InboxQueue, l outboxstore.Lease) (int, error) {
 			return queue.Release(ctx, []outboxstore.Release{{Lease: l}})

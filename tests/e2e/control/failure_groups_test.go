@@ -11,9 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -36,7 +36,7 @@ func TestB9_GroupTextsSelectTheirMessages(t *testing.T) {
 			claimed, err := out.Claim(ctx, outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 			require.NoError(t, err)
 
-			_, err = queueapi.Of(out).Reject(ctx, []storage.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
+			_, err = queuetest.Of(out).Reject(ctx, []storage.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
 			require.NoError(t, err)
 		}
 

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -105,7 +105,7 @@ func (o outboxRig) published(e outboxstore.Envelope) {
 func (o outboxRig) rejected(e outboxstore.Envelope, text string, allowed int) int64 {
 	o.t.Helper()
 	lease := o.running(e)
-	_, err := queueapi.Of(o).Reject(o.t.Context(), []storage.Rejection{{Lease: lease, Error: text, Allowed: allowed, Delay: time.Hour}})
+	_, err := queuetest.Of(o).Reject(o.t.Context(), []storage.Rejection{{Lease: lease, Error: text, Allowed: allowed, Delay: time.Hour}})
 	require.NoError(o.t, err)
 	return lease.Seq
 }

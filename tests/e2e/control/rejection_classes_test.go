@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -52,7 +51,7 @@ func (r *classRig) Reject(ctx context.Context, rejections []storage.Rejection) (
 	r.delay = rejection.Delay
 	rejection.Delay = 0
 	rejection.Hold = false
-	return queueapi.Of(r.Source).Reject(ctx, []storage.Rejection{rejection})
+	return queuetest.Of(r.Source).Reject(ctx, []storage.Rejection{rejection})
 }
 
 func (r *classRig) bad() (found inbox.Finding) {

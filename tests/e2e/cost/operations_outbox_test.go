@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -22,7 +22,7 @@ var outboxOperations = []operation{
 		})
 
 		leases := claim(ctx, f.out, 3)
-		equal(3, must(queueapi.Of(f.out).Renew(ctx, leases, time.Hour)))
+		equal(3, must(queuetest.Of(f.out).Renew(ctx, leases, time.Hour)))
 		equal(1, must(f.out.Release(ctx, []outboxstore.Release{{Lease: leases[0]}})))
 		equal(2, must(f.out.Complete(ctx, leases[1:], true)))
 		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), false)))
@@ -39,7 +39,7 @@ var outboxOperations = []operation{
 	{"outbox: retry", func(ctx context.Context, f *fixture) {
 		e := f.envelope()
 		seq := must(f.out.AppendOwn(ctx, e))[0].Seq
-		equal(1, must(queueapi.Of(f.out).Reject(ctx, []storage.Rejection{{Lease: claim(ctx, f.out, 1)[0], Error: "failed", Delay: time.Hour, Allowed: 5}})))
+		equal(1, must(queuetest.Of(f.out).Reject(ctx, []storage.Rejection{{Lease: claim(ctx, f.out, 1)[0], Error: "failed", Delay: time.Hour, Allowed: 5}})))
 		equal(1, len(must(f.out.Attempts(ctx, e.Topic, e.Message.UUID))))
 		equal(1, must(f.out.RetryNow(ctx, seq)).Changed)
 		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))
@@ -54,7 +54,7 @@ var outboxOperations = []operation{
 	{"outbox: edit, requeue and discard", func(ctx context.Context, f *fixture) {
 		bury := func() int64 {
 			lease := claim(ctx, f.out, 1)[0]
-			equal(1, must(queueapi.Of(f.out).Reject(ctx, []storage.Rejection{{Lease: lease, Error: "failed", Allowed: 1}})))
+			equal(1, must(queuetest.Of(f.out).Reject(ctx, []storage.Rejection{{Lease: lease, Error: "failed", Allowed: 1}})))
 			equal(outboxstore.Dead, must(f.out.Read(ctx, lease.Seq)).State)
 			return lease.Seq
 		}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -79,7 +78,7 @@ func claim(ctx context.Context, queue outboxstore.Source, n int) []outboxstore.L
 func claimWith(ctx context.Context, queue outboxstore.Source, opts storage.ClaimOptions, n int) (leases []outboxstore.Lease) {
 	for len(leases) < n {
 		check(ctx.Err())
-		queueapi.Of(queue).WakeUp()
+		queuetest.Of(queue).WakeUp()
 		for _, c := range must(queue.Claim(ctx, queuetest.WithOptions(claimRequest, opts))) {
 			leases = append(leases, c.Lease)
 		}

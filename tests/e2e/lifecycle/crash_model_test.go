@@ -22,7 +22,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -209,7 +208,7 @@ func (m *crashMachine) claim(t *rapid.T) (queue *queuetest.InboxQueue, leases []
 	var claimed []outboxstore.Claimed
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // a canceled claim of the stopped router can still lock rows
 		var err error
-		queueapi.Of(queue).WakeUp()
+		queuetest.Of(queue).WakeUp()
 		claimed, err = queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test" + rowformat.ClaimedSuffix, Limit: 100, Lease: time.Millisecond})
 		require.NoError(c, err)
 		require.Len(c, claimed, unfinished)

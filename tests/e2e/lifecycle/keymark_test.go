@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -76,7 +76,7 @@ func (m *controlledOutbox) awaitLateRows(t *rapid.T) {
 
 // wakeUp makes the next claim search all rows and set a new mark.
 func (m *controlledOutbox) wakeUp() {
-	queueapi.Of(m.store).WakeUp()
+	queuetest.Of(m.store).WakeUp()
 	for _, r := range m.rows {
 		r.late = false
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -251,7 +250,7 @@ func (s withoutDelays) Reject(ctx context.Context, rejections []storage.Rejectio
 	for i := range rejections {
 		rejections[i].Delay = 0
 	}
-	return queueapi.Of(s.Source).Reject(ctx, rejections)
+	return queuetest.Of(s.Source).Reject(ctx, rejections)
 }
 
 func (s withoutDelays) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 )
 
 // A pause may take 5 s to reach another process, but it applies immediately in the process that commits it. The operations in this
@@ -124,7 +124,7 @@ func (m *machine) resume(t *rapid.T) call {
 	m.model.pausedOutput = nil
 
 	return func() error {
-		defer queueapi.Of(m.sys.outbox).WakeUp() // otherwise the forwarder needs up to a second
+		defer queuetest.Of(m.sys.outbox).WakeUp() // otherwise the forwarder needs up to a second
 		return m.setPause(m.sys.outbox, outputTopic, true, false)
 	}
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -150,7 +149,7 @@ func (p page) every(t *testing.T) {
 
 		switch id {
 		case "refused":
-			_, err = queueapi.Of(p.outbox).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
+			_, err = queuetest.Of(p.outbox).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
 		case "published":
 			_, err = p.outbox.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, true)
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -153,7 +152,7 @@ func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, claimed, 1)
 
-				_, err = queueapi.Of(out).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
+				_, err = queuetest.Of(out).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
 				require.NoError(t, err)
 				changed, err := out.Edit(t.Context(), claimed[0].Lease.Seq, edit)
 				require.NoError(t, err)

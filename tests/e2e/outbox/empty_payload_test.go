@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -51,7 +51,7 @@ func emptyPayloadsStayDistinct(t *testing.T, work *uow.UnitOfWork) {
 		require.Len(t, rows, 1)
 		require.NoError(t, rows[0].Fault)
 		assert.Equal(t, want, []byte(rows[0].Envelope.Message.Payload), step)
-		_, err = queueapi.Of(store).Reject(ctx, []storage.Rejection{{Lease: rows[0].Lease, Error: "rejected"}})
+		_, err = queuetest.Of(store).Reject(ctx, []storage.Rejection{{Lease: rows[0].Lease, Error: "rejected"}})
 		require.NoError(t, err)
 		return rows[0].Lease.Seq
 	}

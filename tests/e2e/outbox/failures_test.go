@@ -13,7 +13,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -148,12 +147,12 @@ func (c *counting) Release(ctx context.Context, r []outboxstore.Release) (int, e
 
 func (c *counting) Renew(ctx context.Context, l []outboxstore.Lease, lease time.Duration) (int, error) {
 	c.calls.Add(1)
-	return queueapi.Of(c.Source).Renew(ctx, l, lease)
+	return queuetest.Of(c.Source).Renew(ctx, l, lease)
 }
 
 func (c *counting) Reject(ctx context.Context, r []storage.Rejection) (int, error) {
 	c.calls.Add(1)
-	return queueapi.Of(c.Source).Reject(ctx, r)
+	return queuetest.Of(c.Source).Reject(ctx, r)
 }
 
 // C5, C6: the publisher always rejects two messages: the first of an ordering key, and one without a key. All others

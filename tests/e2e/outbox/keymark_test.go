@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -172,7 +171,7 @@ func (q *keyedQueue) advance(id, key string, n int) {
 	q.insert(q.db, id, key, n)
 	q.finish("message_id LIKE '" + id + "%'")
 	q.insert(q.db, "last-"+id, "'last'", 1)
-	queueapi.Of(q).WakeUp()
+	queuetest.Of(q).WakeUp()
 	require.Len(q.t, q.pass(), 1)
 }
 
@@ -194,7 +193,7 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 			return q.buffers
 		}
 
-		queueapi.Of(q).WakeUp()
+		queuetest.Of(q).WakeUp()
 		limit := min(cost("full")/2, retained/10)
 		requireCheap := func(id string) {
 			least := limit
@@ -265,7 +264,7 @@ func TestC3_WakeUpFindsRowsBelowTheKeyMark(t *testing.T) {
 		q.insert(late, "late", "'key'", 1)
 		q.advance("old", "'key'", 300)
 		require.NoError(t, late.Commit())
-		queueapi.Of(q).WakeUp()
+		queuetest.Of(q).WakeUp()
 		require.Equal(t, []string{"late1"}, q.pass())
 
 		// A long transaction of the same store needs no WakeUp.
@@ -318,7 +317,7 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 				marked := math.MaxInt
 				unmarked := math.MaxInt
 				for range 4 {
-					queueapi.Of(q).WakeUp()
+					queuetest.Of(q).WakeUp()
 					unmarked = min(unmarked, cost())
 					marked = min(marked, cost())
 				}

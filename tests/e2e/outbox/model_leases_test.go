@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -101,7 +101,7 @@ func (m *model) reject(t *rapid.T) {
 		rejections = append(rejections, storage.Rejection{Lease: l, Error: fmt.Sprint("no to ", l.Seq), Allowed: allowed, Hold: hold, Delay: time.Hour})
 	}
 
-	n, err := queueapi.Of(m.store).Reject(context.Background(), rejections)
+	n, err := queuetest.Of(m.store).Reject(context.Background(), rejections)
 	requireChanged(t, leases, current, n, err)
 
 	for _, row := range current {
@@ -120,7 +120,7 @@ func (m *model) reject(t *rapid.T) {
 
 func (m *model) renew(t *rapid.T) {
 	leases, current := m.some(t)
-	n, err := queueapi.Of(m.store).Renew(context.Background(), leases, time.Hour)
+	n, err := queuetest.Of(m.store).Renew(context.Background(), leases, time.Hour)
 	requireChanged(t, leases, current, n, err)
 	for _, row := range current {
 		row.expired = false
@@ -174,7 +174,7 @@ func (m *model) edit(t *rapid.T) {
 	for _, row := range current {
 		row.lastError = "invalid"
 		lease := outboxstore.Lease{Seq: row.seq, Receipt: row.receipt}
-		_, err := queueapi.Of(m.store).Reject(context.Background(), []storage.Rejection{{Lease: lease, Error: row.lastError, Allowed: 1}})
+		_, err := queuetest.Of(m.store).Reject(context.Background(), []storage.Rejection{{Lease: lease, Error: row.lastError, Allowed: 1}})
 		require.NoError(t, err)
 
 		edit := outboxstore.Edit{By: "model", Payload: rapid.SampledFrom(modelPayloads).Draw(t, "payload")}

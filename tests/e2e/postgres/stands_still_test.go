@@ -20,10 +20,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -240,7 +240,7 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	claimed, err := out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
 
-	_, err = queueapi.Of(out).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
+	_, err = queuetest.Of(out).Reject(t.Context(), []storage.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
 	require.NoError(t, err)
 	rows, err := out.List(t.Context(), outboxstore.Filter{State: outboxstore.Dead})
 	require.NoError(t, err)

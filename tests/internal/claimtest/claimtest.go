@@ -12,7 +12,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -65,8 +64,8 @@ func expect(ctx context.Context, t *testing.T, q Queue, limit int, want ...strin
 // expire ends the leases and makes the next claim look for expired ones.
 func expire(t *testing.T, q Queue, leases []outboxstore.Lease) {
 	t.Helper()
-	_, err := queueapi.Of(q).Renew(t.Context(), leases, time.Millisecond)
+	_, err := queuetest.Of(q).Renew(t.Context(), leases, time.Millisecond)
 	require.NoError(t, err)
 	<-time.After(10 * time.Millisecond)
-	queueapi.Of(q).WakeUp()
+	queuetest.Of(q).WakeUp()
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -99,7 +98,7 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 		})
 
 		if step%10 == 0 {
-			queueapi.Of(q).WakeUp() // ends a suspension of the shortcuts
+			queuetest.Of(q).WakeUp() // ends a suspension of the shortcuts
 		}
 	}
 }

@@ -45,7 +45,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
@@ -252,7 +251,7 @@ func (f filling) outbox() error {
 	if lease, err = claim(); err != nil {
 		return err
 	}
-	if _, err := queueapi.Of(f.out).Reject(f.ctx, []storage.Rejection{{Lease: lease, Error: "the broker says no", Allowed: 1}}); err != nil {
+	if _, err := queuetest.Of(f.out).Reject(f.ctx, []storage.Rejection{{Lease: lease, Error: "the broker says no", Allowed: 1}}); err != nil {
 		return err
 	}
 	if err := add("leased", "", time.Time{}); err != nil {
