@@ -35,7 +35,7 @@ func TestF7_ChainHoldsDeliveriesUntilItsTablesPassTheCheck(t *testing.T) {
 
 			held := message.Messages{message.NewMessage("a", nil), message.NewMessage("b", nil)}
 			for _, msg := range held {
-				s.out <- msg
+				s.Subscription <- msg
 			}
 			b.awaitFailedCheck(t, table)
 			b.requireEffects(t)

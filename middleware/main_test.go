@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -175,23 +175,9 @@ func (b *bench) requireCounts(t *testing.T, consumer string, want map[string]int
 }
 
 // source is a subscriber that tests feed through deliver. It never redelivers automatically.
-type source struct {
-	out  chan *message.Message
-	once sync.Once
-}
+type source struct{ fake.Subscription }
 
-func newSource() *source { return &source{out: make(chan *message.Message)} }
-
-func (s *source) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	// A closing router either calls Close or only cancels ctx, whichever its select picks.
-	context.AfterFunc(ctx, func() { _ = s.Close() })
-	return s.out, nil
-}
-
-func (s *source) Close() error {
-	s.once.Do(func() { close(s.out) })
-	return nil
-}
+func newSource() *source { return &source{make(fake.Subscription)} }
 
 // startRouter runs a plain router with one handler, named "consumer", behind the middlewares given,
 // outermost first.
@@ -211,7 +197,7 @@ func startRouter(t *testing.T, handler message.NoPublishHandlerFunc, chain ...me
 func (s *source) deliver(t *testing.T, msg *message.Message) (acked bool) {
 	t.Helper()
 
-	s.out <- msg
+	s.Subscription <- msg
 
 	select {
 	case <-msg.Acked():

@@ -282,40 +282,23 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 	}
 }
 
-// unsynchronizedSubscriber is a subscriber whose Close is not safe for concurrent use, like that of watermill-sql.
-type unsynchronizedSubscriber struct {
-	closed  bool
-	closing chan struct{}
-}
-
-func (p *unsynchronizedSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		select {
-		case <-ctx.Done():
-		case <-p.closing:
-		}
-	}()
-
-	return out, nil
-}
-
-func (p *unsynchronizedSubscriber) Close() error {
-	if !p.closed {
-		p.closed = true
-		close(p.closing)
-	}
-	return nil
-}
-
 // D5: a subscriber that several handlers share is never closed concurrently. This test relies on the race detector.
 func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
 	work := testdb.New(t).Work
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 	require.NoError(t, err)
 
-	shared := &unsynchronizedSubscriber{closing: make(chan struct{})}
+	// As in watermill-sql, Close is not safe for concurrent use.
+	isClosed := false
+	source := fake.EndAtClose(make(fake.Subscriber))
+	shared := fake.WithClose(source, func() error {
+		if isClosed {
+			return nil
+		}
+		isClosed = true
+		return source.Close()
+	})
+
 	for _, name := range []string{"a", "b", "c", "d"} {
 		r.AddConsumerHandler(name, name, shared, doNothing)
 	}

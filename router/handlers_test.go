@@ -69,37 +69,30 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	require.True(t, b.handled(t, "unknown", "2"))
 }
 
-// unresponsiveSubscriber is a subscriber whose Subscribe blocks until Close, as if the broker did not respond.
-type unresponsiveSubscriber struct {
-	message.Subscriber
-	asked  chan struct{}
-	closed chan struct{}
-}
-
-func (s unresponsiveSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	close(s.asked)
-	<-s.closed // ignores ctx
-	return nil, ctx.Err()
-}
-
-func (s unresponsiveSubscriber) Close() error {
-	close(s.closed)
-	return nil
-}
-
 // D5: both Close and cancellation stop a router whose startup is blocked in Subscribe.
 func TestD5_EndWhileSubscribing(t *testing.T) {
 	for name, byClose := range map[string]bool{"context": false, "Close": true} {
 		t.Run(name, func(t *testing.T) {
+			asked := make(chan struct{})
+			closed := make(chan struct{})
+			unresponsive := fake.SubscriberFunc(func(ctx context.Context, _ string) (<-chan *message.Message, error) {
+				close(asked)
+				<-closed // ignores ctx, as if the broker did not respond
+				return nil, ctx.Err()
+			})
+			s := fake.WithClose(unresponsive, func() error {
+				close(closed)
+				return nil
+			})
+
 			b := newBench(t)
-			s := unresponsiveSubscriber{asked: make(chan struct{}), closed: make(chan struct{})}
 			b.AddConsumerHandler("h", "in", s, doNothing)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
 			ended := make(chan error, 1)
 			go func() { ended <- b.Run(ctx) }()
-			testutil.Receive(t, "the call of Subscribe", s.asked)
+			testutil.Receive(t, "the call of Subscribe", asked)
 
 			if byClose {
 				go func() { _ = b.Close() }()
@@ -112,38 +105,31 @@ func TestD5_EndWhileSubscribing(t *testing.T) {
 	}
 }
 
-// unguardedSubscriber is a subscriber whose Close must not run concurrently with Subscribe, like Watermill's decorators
-// and SQL subscriber.
-type unguardedSubscriber struct {
-	message.Subscriber
-	asked    chan struct{}
-	returned bool
-}
-
-func (s *unguardedSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	close(s.asked)
-	<-ctx.Done()
-	s.returned = true
-	return nil, ctx.Err()
-}
-
-func (s *unguardedSubscriber) Close() error {
-	if !s.returned {
-		return errors.New("closed while it subscribes")
-	}
-	return nil
-}
-
+// In Watermill's decorators and SQL subscriber, Close must not run concurrently with Subscribe.
 func TestSubscribersAreNotClosedWhileTheySubscribe(t *testing.T) {
+	asked := make(chan struct{})
+	hasReturned := false
+	unguarded := fake.SubscriberFunc(func(ctx context.Context, _ string) (<-chan *message.Message, error) {
+		close(asked)
+		<-ctx.Done()
+		hasReturned = true
+		return nil, ctx.Err()
+	})
+	s := fake.WithClose(unguarded, func() error {
+		if !hasReturned {
+			return errors.New("closed while it subscribes")
+		}
+		return nil
+	})
+
 	b := newBench(t)
-	s := &unguardedSubscriber{asked: make(chan struct{})}
 	b.AddConsumerHandler("h", "in", s, doNothing)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(ctx) }()
-	testutil.Receive(t, "the call of Subscribe", s.asked)
+	testutil.Receive(t, "the call of Subscribe", asked)
 	cancel()
 
 	require.NoError(t, testutil.Receive(t, "the result of Run", ended))

@@ -3,7 +3,7 @@ package router_test
 import (
 	"context"
 	"fmt"
-	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -15,37 +15,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// competingBroker is a broker with one queue. Each of its subscriptions has one message in flight.
-type competingBroker struct {
-	queue         chan string
-	mu            sync.Mutex
-	subscriptions int
-	refuse        int // the number of the subscription that fails
-}
-
-func (c *competingBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.subscriptions++
-	if c.subscriptions == c.refuse {
-		return nil, errPlanned
-	}
-
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-
+// competingBroker returns a broker with one queue. Each of its subscriptions has one message in flight.
+func competingBroker(queue chan string) message.Subscriber {
+	return fake.Serve(func(ctx context.Context, out chan<- *message.Message) {
 		for {
 			select {
-			case id := <-c.queue:
+			case id := <-queue:
 				msg := message.NewMessageWithContext(ctx, id, []byte("{}"))
 				out <- msg
 
 				select {
 				case <-msg.Acked():
 				case <-msg.Nacked():
-					c.queue <- id
+					queue <- id
 				}
 
 			case <-ctx.Done():
@@ -53,12 +35,8 @@ func (c *competingBroker) Subscribe(ctx context.Context, _ string) (<-chan *mess
 				return
 			}
 		}
-	}()
-
-	return out, nil
+	})
 }
-
-func (*competingBroker) Close() error { return nil }
 
 // A1, A4: Parallel handles n messages concurrently under one consumer name, so a duplicate on another subscription is
 // skipped.
@@ -76,7 +54,10 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			broker := &competingBroker{queue: make(chan string, 100)}
+			queue := make(chan string, 100)
+			var subscriptions atomic.Int64
+			broker := fake.BeforeSubscribe(competingBroker(queue), func(context.Context) { subscriptions.Add(1) })
+
 			b := newBench(t)
 			begun := make(chan string, 100)
 			finish := make(chan struct{})
@@ -88,7 +69,7 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 
 			stop := testutil.Run(t, b)
 			for i := range 16 {
-				broker.queue <- fmt.Sprint("m", i)
+				queue <- fmt.Sprint("m", i)
 			}
 
 			seen := map[string]bool{}
@@ -99,14 +80,14 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 			require.Len(t, seen, 16, "at once")
 			close(finish)
 			for i := range 16 {
-				broker.queue <- fmt.Sprint("m", i)
+				queue <- fmt.Sprint("m", i)
 			}
-			broker.queue <- "last"
+			queue <- "last"
 			require.Equal(t, "last", testutil.Receive(t, "the handler's start", begun), "the others are duplicates")
 
 			stop()
 			require.Empty(t, begun)
-			require.Equal(t, 16, broker.subscriptions)
+			require.EqualValues(t, 16, subscriptions.Load())
 			require.True(t, b.handled(t, "billing", "last"))
 		})
 	}
@@ -193,8 +174,15 @@ func TestA14_ParallelFaults(t *testing.T) {
 
 // D5: if one subscription fails, the others are canceled.
 func TestD5_ParallelSubscribesAllOrNone(t *testing.T) {
-	broker := &competingBroker{queue: make(chan string), refuse: 3}
+	var subscriptions atomic.Int64
+	broker := fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+		if subscriptions.Add(1) == 3 {
+			return nil, errPlanned
+		}
+		return competingBroker(nil).Subscribe(ctx, topic)
+	})
+
 	_, err := router.Parallel(broker, 5).Subscribe(t.Context(), "in")
 	require.ErrorIs(t, err, errPlanned)
-	require.Equal(t, 3, broker.subscriptions)
+	require.EqualValues(t, 3, subscriptions.Load())
 }

@@ -262,31 +262,20 @@ func TestA27_DeadHookNeedsAnInbox(t *testing.T) {
 	})
 }
 
-// slowSubscriber takes five seconds to subscribe.
-type slowSubscriber struct{ fake.Subscriber }
-
-func (s slowSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	time.Sleep(5 * time.Second)
-	return s.Subscriber.Subscribe(ctx, topic)
-}
-
 // blockedSubscriber waits in Subscribe until its context is canceled, like a client whose broker does not answer.
 //
 // It does not block the first handler to subscribe. The router checks the remaining handlers early only for a handler
 // that has already subscribed, so it would wait for the broker indefinitely.
-type blockedSubscriber struct {
-	fake.Subscriber
-	log *testlog.Logger // the router's
-}
+func blockedSubscriber(routerLog *testlog.Logger) fake.SubscriberFunc {
+	return func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+		isFirst := routerLog.Count("debug", "Subscribing to topic") == 1
+		if isFirst {
+			return make(fake.Subscriber).Subscribe(ctx, topic)
+		}
 
-func (s blockedSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	isFirst := s.log.Count("debug", "Subscribing to topic") == 1
-	if isFirst {
-		return s.Subscriber.Subscribe(ctx, topic)
+		<-ctx.Done()
+		return nil, ctx.Err()
 	}
-
-	<-ctx.Done()
-	return nil, ctx.Err()
 }
 
 func passOn(next message.HandlerFunc) message.HandlerFunc { return next }
@@ -294,14 +283,15 @@ func passOn(next message.HandlerFunc) message.HandlerFunc { return next }
 func TestA27_SlowSubscriptionDoesNotLetARejectedRouterHandle(t *testing.T) {
 	for event, add := range map[string]func(*bench){
 		"retry_pauses_ignored": func(b *bench) {
-			b.AddConsumerHandler("billing", "orders", router.Configure(blockedSubscriber{log: b.log}, ignoredPauses), doNothing)
+			b.AddConsumerHandler("billing", "orders", router.Configure(blockedSubscriber(b.log), ignoredPauses), doNothing)
 		},
 		"middleware_misses_output": func(b *bench) {
-			b.AddHandler("billing", "orders", blockedSubscriber{log: b.log}, "out", nil, message.PassthroughHandler).AddMiddleware(passOn)
+			b.AddHandler("billing", "orders", blockedSubscriber(b.log), "out", nil, message.PassthroughHandler).AddMiddleware(passOn)
 		},
 		"publisher_decorator_unused": func(b *bench) {
 			b.AddPublisherDecorators(message.MessageTransformPublisherDecorator(func(*message.Message) {}))
-			b.AddHandler("billing", "orders", slowSubscriber{make(fake.Subscriber)}, "out", nil, message.PassthroughHandler)
+			slow := fake.BeforeSubscribe(make(fake.Subscriber), func(context.Context) { time.Sleep(5 * time.Second) })
+			b.AddHandler("billing", "orders", slow, "out", nil, message.PassthroughHandler)
 		},
 	} {
 		t.Run(event, func(t *testing.T) {

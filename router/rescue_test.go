@@ -12,23 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 )
-
-// rescuingSubscriber offers a rescue. The test sends its messages.
-type rescuingSubscriber struct {
-	out    chan *message.Message
-	ctx    context.Context
-	rescue *broker.Rescue
-}
-
-func (s *rescuingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	s.rescue = broker.OfferRescue(ctx)
-	s.ctx = ctx
-	context.AfterFunc(ctx, func() { close(s.out) })
-	return s.out, nil
-}
-
-func (*rescuingSubscriber) Close() error { return nil }
 
 // Each restart counts toward the delivery limit, so restarts that interrupt the rescue lose messages.
 func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
@@ -42,9 +27,16 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				var rescue *broker.Rescue
+				var subscribed context.Context
+				messages := make(fake.Subscription)
+				rescuing := fake.BeforeSubscribe(messages, func(ctx context.Context) {
+					rescue = broker.OfferRescue(ctx)
+					subscribed = ctx
+				})
+
 				b := newBench(t)
-				s := &rescuingSubscriber{out: make(chan *message.Message)}
-				b.AddConsumerHandler("billing", "orders", s, func(*message.Message) error {
+				b.AddConsumerHandler("billing", "orders", rescuing, func(*message.Message) error {
 					t.Error("the handler ran during the shutdown")
 					return nil
 				})
@@ -63,17 +55,17 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 				}
 
 				synctest.Wait()
-				require.NoError(t, s.ctx.Err(), "the subscription has ended")
+				require.NoError(t, subscribed.Err(), "the subscription has ended")
 
 				for _, id := range []string{"a", "b"} {
-					ctx := delivery.WithBrokerInfo(s.ctx, delivery.BrokerInfo{NearDeliveryLimit: true})
+					ctx := delivery.WithBrokerInfo(subscribed, delivery.BrokerInfo{NearDeliveryLimit: true})
 					msg := message.NewMessageWithContext(ctx, id, nil)
-					s.out <- msg
+					messages <- msg
 					testutil.Receive(t, "the message's ack", msg.Acked())
 				}
 
 				if c.finishes {
-					s.rescue.EndScan()
+					rescue.EndScan()
 				}
 
 				require.NoError(t, running.Wait())

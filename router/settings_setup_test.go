@@ -79,22 +79,6 @@ var settingsDatabase = testutil.SQLiteTemplate{WAL: true, Prepare: func(db *sql.
 	return errors.Join(migrate.Up(ctx, db, dialect.SQLite), migrate.Throttle(ctx, db, dialect.SQLite))
 }}
 
-// closingQueue ends its subscription in Close, which is how the router stops a subscriber with a Joiner.
-type closingQueue struct {
-	*fake.Queue
-	cancel context.CancelFunc
-}
-
-func (q *closingQueue) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	ctx, q.cancel = context.WithCancel(ctx)
-	return q.Queue.Subscribe(ctx, topic)
-}
-
-func (q *closingQueue) Close() error {
-	q.cancel()
-	return nil
-}
-
 // settingsCell runs the handler "billing" on one kind of subscriber. A test changes the settings and then calls start.
 // It must run in a synctest bubble.
 type settingsCell struct {
@@ -172,7 +156,7 @@ func (c *settingsCell) newSubscriber() message.Subscriber {
 	case onBroker, onBrokerOnly, onIntake, onBatchHandler, onLeased:
 		return namedSubscriber{Subscriber: c.queue, name: "redisstream.Subscriber"}
 	case onJoinedSQL:
-		return namedSubscriber{Subscriber: &closingQueue{Queue: c.queue}, name: "sql.Subscriber"}
+		return namedSubscriber{Subscriber: fake.EndAtClose(c.queue), name: "sql.Subscriber"}
 	case onGoChannel:
 		return c.goChannel
 	case onThrottled:

@@ -109,10 +109,7 @@ func TestB12_RetryKeepsAValueThatAWrapperPassesToSubscribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		queue := fake.NewQueue(1, 1)
-		wrapper := fake.Wrap(queue, func(ctx context.Context, topic string) (<-chan *message.Message, error) {
-			return queue.Subscribe(withWrapperTenant(ctx), topic)
-		})
-		subscriber := router.Configure(wrapper, unorderedQueue)
+		subscriber := router.Configure(fake.WithContext(queue, withWrapperTenant), unorderedQueue)
 
 		got := b.retryOnce(t.Context(), t, subscriber, func() { queue.Send("1") })
 

@@ -136,19 +136,14 @@ func TestA22_TwoLeasesMustAgree(t *testing.T) {
 	}
 }
 
-// contextReplacer subscribes with a context that lacks the router's values.
-type contextReplacer struct{ message.Subscriber }
-
-func (s contextReplacer) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	own, cancel := context.WithCancel(context.Background())
-	context.AfterFunc(ctx, cancel)
-	return s.Subscriber.Subscribe(own, topic)
-}
-
 func TestA22_LeaseThatAWrapperCutsOffIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		withoutContext := contextReplacer{b.inboxSubscriber(t, "billing")}
+		withoutContext := fake.WithContext(b.inboxSubscriber(t, "billing"), func(ctx context.Context) context.Context {
+			withoutValues, cancel := context.WithCancel(context.Background())
+			context.AfterFunc(ctx, cancel)
+			return withoutValues
+		})
 		leased := router.Configure(withoutContext, router.SubscriberConfig{Mode: router.Leased, Lease: time.Hour})
 		b.AddConsumerHandler("billing", "orders", leased, doNothing)
 

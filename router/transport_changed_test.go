@@ -126,7 +126,7 @@ func TestA22_UnreadableDeadlineShortensTheHold(t *testing.T) {
 func TestA16_UnreadableIsolationIsSerializable(t *testing.T) {
 	b := newBench(t)
 	cfg := router.SubscriberConfig{Joiner: noTransaction}
-	subscriber := router.Configure(&wmsql.Subscriber{Subscriber: &closingQueue{Queue: fake.NewQueue(1, 1)}}, cfg)
+	subscriber := router.Configure(&wmsql.Subscriber{Subscriber: fake.EndAtClose(fake.NewQueue(1, 1))}, cfg)
 	b.AddConsumerHandler("billing", "orders", subscriber, doNothing)
 
 	testutil.Run(t, b)

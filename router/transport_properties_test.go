@@ -214,33 +214,25 @@ func TestA22_InvalidPropertiesFailTheStartup(t *testing.T) {
 	}
 }
 
-// lateDelivery delivers a prefetched message after each subscription is canceled.
-type lateDelivery chan *message.Message
-
-func (lateDelivery) Close() error { return nil }
-
-func (l lateDelivery) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	context.AfterFunc(ctx, func() {
-		out <- <-l
-		close(out)
-	})
-	return out, nil
-}
-
 func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
 	for way, state := range waysToState {
 		t.Run(way, func(t *testing.T) {
 			b := newBench(t, func(c *router.Config) { c.AcceptWarnings = []string{"subscriber_discards_nacks"} })
-			late := make(lateDelivery, 20)
+			prefetched := make(chan *message.Message, 20)
 			var sent []*message.Message
-			for id := range rune(cap(late)) {
+			for id := range rune(cap(prefetched)) {
 				sent = append(sent, message.NewMessage(string('a'+id), nil))
-				late <- sent[id]
+				prefetched <- sent[id]
 			}
 
+			// Each subscription delivers a message after it is canceled.
+			late := fake.Serve(func(ctx context.Context, out chan<- *message.Message) {
+				<-ctx.Done()
+				out <- <-prefetched
+			})
+
 			discardsNacks := transport.Properties{Nack: transport.NackDiscards}
-			b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), discardsNacks), doNothing)
+			b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, len(sent)), discardsNacks), doNothing)
 
 			testutil.Run(t, b)
 			require.NoError(t, b.Close())

@@ -220,6 +220,7 @@ func TestB13_NackRespectsTheHoldLimit(t *testing.T) {
 // discardingBroker behaves like watermill-amqp with NoRequeueOnNack: it has one message in flight, discards
 // it after a nack, and can deliver another message after its context is canceled.
 type discardingBroker struct {
+	fake.SubscriberFunc
 	queue     chan string
 	discarded atomic.Int64
 	requeues  bool // a nacked message returns after the others, as it does without NoRequeueOnNack
@@ -227,6 +228,7 @@ type discardingBroker struct {
 
 func newDiscardingBroker(ids ...string) *discardingBroker {
 	d := &discardingBroker{queue: make(chan string, len(ids))}
+	d.SubscriberFunc = fake.Serve(d.serve)
 	for _, id := range ids {
 		d.queue <- id
 	}
@@ -234,34 +236,26 @@ func newDiscardingBroker(ids ...string) *discardingBroker {
 }
 
 func (*discardingBroker) DeadLetters(int) bool { return true }
-func (*discardingBroker) Close() error         { return nil }
 
-func (d *discardingBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
+func (d *discardingBroker) serve(ctx context.Context, out chan<- *message.Message) {
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case id := <-d.queue:
+			msg := message.NewMessageWithContext(ctx, id, []byte("{}"))
+			out <- msg
 
-		for ctx.Err() == nil {
 			select {
-			case <-ctx.Done():
-			case id := <-d.queue:
-				msg := message.NewMessageWithContext(ctx, id, []byte("{}"))
-				out <- msg
-
-				select {
-				case <-msg.Acked():
-				case <-msg.Nacked():
-					if d.requeues {
-						d.queue <- id
-					} else {
-						d.discarded.Add(1)
-					}
+			case <-msg.Acked():
+			case <-msg.Nacked():
+				if d.requeues {
+					d.queue <- id
+				} else {
+					d.discarded.Add(1)
 				}
 			}
 		}
-	}()
-
-	return out, nil
+	}
 }
 
 // runChain runs a handler with middleware.Chain for two hours, on a subscriber with the name of watermill-amqp's.

@@ -1,6 +1,6 @@
 // Package fake contains the publishers, subscribers and transactions that tests share. They implement
 // no optional interface. Their Close methods do nothing, except that a wrapper closes the subscriber
-// inside it. To add a method, embed a fake in another type.
+// inside it by default. To add a method, embed a fake in another type.
 package fake
 
 import (

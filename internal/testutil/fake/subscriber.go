@@ -69,6 +69,20 @@ func (ManualSubscription) Close() error { return nil }
 // that the function wraps.
 type SubscriberFunc func(ctx context.Context, topic string) (<-chan *message.Message, error)
 
+// Serve returns a subscriber that calls serve in a new goroutine for each subscription. The
+// subscription delivers what serve sends to out, and ends when serve returns.
+func Serve(serve func(ctx context.Context, out chan<- *message.Message)) SubscriberFunc {
+	return func(ctx context.Context, _ string) (<-chan *message.Message, error) {
+		out := make(chan *message.Message)
+		go func() {
+			defer close(out)
+			serve(ctx, out)
+		}()
+
+		return out, nil
+	}
+}
+
 // Subscribe calls f.
 func (f SubscriberFunc) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	return f(ctx, topic)

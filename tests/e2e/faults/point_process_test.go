@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -166,18 +167,36 @@ func (p *program) beforeAck(next message.HandlerFunc) message.HandlerFunc {
 func (p *program) publisher() message.Publisher { return &faultyPublisher{db: p.db, fault: p.fault} }
 
 func (p *program) broker() message.Subscriber {
-	broker := &redelivering{fault: p.fault, done: func(ctx context.Context) {
-		if forwarded(ctx, p.db) {
-			fmt.Println("drained")
-			p.finish()
-		}
-	}}
-
+	broker := fake.Serve(p.redeliver)
 	if p.around != nil {
 		return p.around(broker)
 	}
 
 	return broker
+}
+
+// redeliver delivers one message until it is acked twice, and finishes the program once the reply is forwarded.
+func (p *program) redeliver(ctx context.Context, out chan<- *message.Message) {
+	for acks := 0; acks < 2; {
+		msg := message.NewMessageWithContext(context.WithValue(ctx, delivering{}, true), "m", []byte("{}"))
+		select {
+		case out <- msg:
+		case <-ctx.Done():
+			return
+		}
+
+		select {
+		case <-msg.Acked():
+			acks++
+			_ = p.fault.at("after ack")
+		case <-msg.Nacked():
+		}
+	}
+
+	if forwarded(ctx, p.db) {
+		fmt.Println("drained")
+		p.finish()
+	}
 }
 
 // handle returns a handler that writes an effect and returns a reply.
@@ -217,41 +236,6 @@ func forwarded(ctx context.Context, db *sql.DB) bool {
 
 // delivering is the context key that distinguishes a delivery's transaction from other transactions.
 type delivering struct{}
-
-// redelivering is a broker with one message.
-type redelivering struct {
-	fault *fault
-	done  func(ctx context.Context)
-}
-
-func (b *redelivering) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-
-		for acks := 0; acks < 2; {
-			msg := message.NewMessageWithContext(context.WithValue(ctx, delivering{}, true), "m", []byte("{}"))
-			select {
-			case out <- msg:
-			case <-ctx.Done():
-				return
-			}
-
-			select {
-			case <-msg.Acked():
-				acks++
-				_ = b.fault.at("after ack")
-			case <-msg.Nacked():
-			}
-		}
-
-		b.done(ctx)
-	}()
-
-	return out, nil
-}
-
-func (*redelivering) Close() error { return nil }
 
 // faultyBeginner injects faults into the transaction of a delivery.
 type faultyBeginner struct {

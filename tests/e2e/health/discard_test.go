@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -25,18 +26,6 @@ import (
 )
 
 // This test is in a package without the race detector, because watermill-amqp has a data race when it reconnects.
-
-// slowSubscriber returns from Subscribe only after a message is delivered, and the startup is canceled.
-type slowSubscriber struct {
-	message.Subscriber
-	canceled <-chan struct{}
-}
-
-func (s slowSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	messages, err := s.Subscriber.Subscribe(ctx, topic)
-	<-s.canceled
-	return messages, err
-}
 
 // Each message must end in the queue, in the inbox's retry queue, or processed.
 func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
@@ -90,7 +79,8 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 			defer close(stuck)
 
 			if cause == "canceled startup" {
-				source = slowSubscriber{subscriber, ctx.Done()}
+				// Subscribe returns only after a message is delivered, and the startup is canceled.
+				source = fake.AfterSubscribe(subscriber, func(context.Context) { <-ctx.Done() })
 			}
 
 			r.AddConsumerHandler("billing", queue, source, func(*message.Message) error {

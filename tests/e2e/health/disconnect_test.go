@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
@@ -61,10 +62,6 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 			}
 
 			subscriber := newReconnectingSubscriber(t, q.cfg)
-			source := hookedSubscriber{Subscriber: subscriber, subscribe: func(ctx context.Context, topic string) (<-chan *message.Message, error) {
-				context.AfterFunc(ctx, noteCanceled)
-				return subscriber.Subscribe(ctx, topic)
-			}}
 
 			// The handlers are in their transactions together, which SQLite does not allow.
 			work := uow.New(uow.SQLX(fixture.NewPostgres(t)), dialect.Postgres)
@@ -79,6 +76,7 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 			require.NoError(t, err)
 
 			for i := range c.handlers {
+				source := fake.BeforeSubscribe(subscriber, func(ctx context.Context) { context.AfterFunc(ctx, noteCanceled) })
 				r.AddConsumerHandler("billing"+strconv.Itoa(i), q.name, source, func(msg *message.Message) error {
 					arrived <- struct{}{}
 					<-msg.Context().Done()
@@ -143,15 +141,13 @@ func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
 	})
 
 	subscriber := newReconnectingSubscriber(t, q.cfg)
-	source := hookedSubscriber{
-		Subscriber: subscriber,
-		subscribe: func(canceled context.Context, topic string) (<-chan *message.Message, error) {
-			messages, err := subscriber.Subscribe(consuming, topic)
-			<-canceled.Done()
-			return messages, err
-		},
-		beforeClose: sync.OnceFunc(func() { time.AfterFunc(100*time.Millisecond, func() { close(closing) }) }),
-	}
+	keepsConsuming := fake.WithContext(subscriber, func(context.Context) context.Context { return consuming })
+	slow := fake.AfterSubscribe(keepsConsuming, func(canceled context.Context) { <-canceled.Done() })
+	releaseDelivery := sync.OnceFunc(func() { time.AfterFunc(100*time.Millisecond, func() { close(closing) }) })
+	source := fake.WithClose(slow, func() error {
+		releaseDelivery()
+		return subscriber.Close()
+	})
 
 	// The logger delays the shutdown, as a running handler or a forwarder would.
 	logger := infoHook{hook: func(line string) {
@@ -228,23 +224,6 @@ func (m hookedMarshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		m.hook()
 	}
 	return m.DefaultMarshaler.Unmarshal(d)
-}
-
-type hookedSubscriber struct {
-	message.Subscriber
-	subscribe   func(context.Context, string) (<-chan *message.Message, error)
-	beforeClose func() // may be nil
-}
-
-func (s hookedSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	return s.subscribe(ctx, topic)
-}
-
-func (s hookedSubscriber) Close() error {
-	if s.beforeClose != nil {
-		s.beforeClose()
-	}
-	return s.Subscriber.Close()
 }
 
 type infoHook struct {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -75,7 +76,14 @@ func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	r.AddConsumerHandler("billing", "reconnect_"+watermill.NewULID(), interrupted{subscriber, cancel, redialing}, func(*message.Message) error { return nil })
+	// Subscribe cancels the startup, and Close waits until the reconnect has begun.
+	interrupted := fake.AfterSubscribe(subscriber, func(context.Context) { cancel() })
+	source := fake.WithClose(interrupted, func() error {
+		<-redialing
+		return subscriber.Close()
+	})
+
+	r.AddConsumerHandler("billing", "reconnect_"+watermill.NewULID(), source, func(*message.Message) error { return nil })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 	testutil.Eventually(t, "the router to close the subscriber", subscriber.Closed, patiently, testutil.Every(time.Millisecond))
@@ -85,21 +93,4 @@ func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 	require.NoError(t, testutil.Receive(t, "the router's end", ended, patiently))
 	require.NotSame(t, first, subscriber.Connection(), "Run returned while the subscriber was reconnecting")
 	assert.True(t, subscriber.Connection().IsClosed() || dials.Load() > 2, "the new connection is still open")
-}
-
-// interrupted cancels the startup during Subscribe, and delays Close until the reconnect has begun.
-type interrupted struct {
-	message.Subscriber
-	cancel    func()
-	redialing <-chan struct{}
-}
-
-func (s interrupted) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	defer s.cancel()
-	return s.Subscriber.Subscribe(ctx, topic)
-}
-
-func (s interrupted) Close() error {
-	<-s.redialing
-	return s.Subscriber.Close()
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -87,21 +88,16 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 }
 
 // committingSubscriber is like watermill-sql, which commits an acked message unless it is canceled first.
-type committingSubscriber struct {
-	ctx context.Context
-	out chan *message.Message
-}
+func committingSubscriber() message.Subscriber {
+	messages := make(fake.ManualSubscription, 1)
+	messages <- message.NewMessage("order", nil)
 
-func (s *committingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	s.ctx = ctx
-	s.out = make(chan *message.Message, 1)
-	s.out <- message.NewMessage("order", nil)
-	return s.out, nil
-}
-
-func (s *committingSubscriber) Close() error {
-	defer close(s.out)
-	return s.ctx.Err()
+	var subscribed context.Context
+	subscriber := fake.BeforeSubscribe(messages, func(ctx context.Context) { subscribed = ctx })
+	return fake.WithClose(subscriber, func() error {
+		defer close(messages)
+		return subscribed.Err()
+	})
 }
 
 // After Handler.Stop, the router cancels the subscription as soon as the last message is acked.
@@ -110,7 +106,7 @@ func TestA20_JoinableCommitsAnAckBeforeTheInterrupt(t *testing.T) {
 
 	for range 1000 {
 		ctx, cancel := context.WithCancel(t.Context())
-		subscriber := middleware.Joinable(&committingSubscriber{}, time.Hour)
+		subscriber := middleware.Joinable(committingSubscriber(), time.Hour)
 		messages, err := subscriber.Subscribe(broker.WithHandshake(ctx, &broker.Handshake{Interrupt: func() context.Context { return ctx }}), "orders")
 		require.NoError(t, err)
 

@@ -1,7 +1,6 @@
 package inbox_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"runtime"
@@ -18,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -26,7 +26,7 @@ import (
 
 // payloadTracker is a broker that does not retain messages. It tracks payloads with weak pointers.
 type payloadTracker struct {
-	in       chan *message.Message
+	fake.Subscription
 	finished atomic.Int64 // messages that were published, or processed without output
 
 	mu       sync.Mutex
@@ -53,11 +53,6 @@ func (p *payloadTracker) retained() int {
 	return len(p.payloads)
 }
 
-func (p *payloadTracker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	context.AfterFunc(ctx, func() { close(p.in) })
-	return p.in, nil
-}
-
 func (p *payloadTracker) Publish(_ string, msgs ...*message.Message) error {
 	for _, msg := range msgs {
 		p.track(msg.Payload)
@@ -67,7 +62,6 @@ func (p *payloadTracker) Publish(_ string, msgs ...*message.Message) error {
 }
 
 func (*payloadTracker) InOrder() bool { return false }
-func (*payloadTracker) Close() error  { return nil }
 
 func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 	const messages = 30
@@ -92,7 +86,7 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 
 				_, dsn := fixture.OpenPostgresDSN(t)
 				pool := driver.Open(t, dsn, 4)
-				broker := &payloadTracker{in: make(chan *message.Message)}
+				broker := &payloadTracker{Subscription: make(fake.Subscription)}
 				store := inboxstore.New(pool.Work)
 				r, err := router.New(router.Config{
 					Inbox: store, Outbox: outboxstore.New(pool.Work), Publisher: broker, EnableInbox: router.On,
@@ -129,7 +123,7 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 				defer stop()
 
 				for i := 0; !c.stored && i < messages; i++ {
-					broker.in <- broker.message(fmt.Sprint(i))
+					broker.Subscription <- broker.message(fmt.Sprint(i))
 				}
 
 				testutil.EventuallyNoError(t, "every message to be finished or dead", func() error {

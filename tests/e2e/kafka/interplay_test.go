@@ -292,12 +292,6 @@ func (s *service) passOtherPartition() {
 	})
 }
 
-type ownContext struct{ message.Subscriber }
-
-func (s ownContext) Subscribe(_ context.Context, topic string) (<-chan *message.Message, error) {
-	return s.Subscriber.Subscribe(context.Background(), topic)
-}
-
 func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
 	t.Parallel()
 
@@ -312,8 +306,8 @@ func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
 	require.ErrorContains(t, r.Run(ctx), "its own ConsumerGroup")
 
 	r = s.newRouter(router.Config{Strict: true})
-	subscriber = s.native()
-	r.AddConsumerHandler("c", s.Name, router.Configure(ownContext{subscriber}, router.SubscriberConfig{Ordered: router.On}), succeed)
+	ownContext := fake.WithContext(s.native(), func(context.Context) context.Context { return context.Background() })
+	r.AddConsumerHandler("c", s.Name, router.Configure(ownContext, router.SubscriberConfig{Ordered: router.On}), succeed)
 	require.ErrorContains(t, r.Run(ctx), "pass on the context")
 }
 

@@ -238,18 +238,14 @@ func TestC5_HandlersCanWaitForAnotherTopic(t *testing.T) {
 	}, "sqlite", "postgres")
 }
 
-// An otherTopicSubscriber passes on none of its topic's messages.
-type otherTopicSubscriber struct{ message.Subscriber }
-
-func (s otherTopicSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	return s.Subscriber.Subscribe(ctx, "other "+topic)
-}
-
 func TestC5_WrapperThatDropsMessagesDoesNotStallTheOutbox(t *testing.T) {
 	suite.OnEngines(t, func(t *testing.T, s *service) {
 		s.config.Forwarder.PublishTimeout = 100 * time.Millisecond
 		s.runMonolith(gochannel.Config{}, func(r *router.Router, channel *gochannel.GoChannel) {
-			r.AddConsumerHandler("billing", "orders", otherTopicSubscriber{channel}, func(*message.Message) error { return nil })
+			dropsAll := fake.Wrap(channel, func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+				return channel.Subscribe(ctx, "other "+topic)
+			})
+			r.AddConsumerHandler("billing", "orders", dropsAll, func(*message.Message) error { return nil })
 		})
 
 		s.commit("orders", "17")

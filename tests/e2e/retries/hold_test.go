@@ -12,26 +12,16 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // orderedBroker delivers in order and has an ack deadline.
 type orderedBroker struct {
-	*broker
+	message.Subscriber
 	deadline time.Duration
-	closed   context.Context
-	close    func()
 }
-
-// Subscribe ends the subscription at Close, which is how the router stops a subscriber with a Joiner.
-func (b orderedBroker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	context.AfterFunc(b.closed, cancel)
-	return b.broker.Subscribe(ctx, topic)
-}
-
-func (b orderedBroker) Close() error { b.close(); return nil }
 
 func (orderedBroker) InOrder() bool                { return true }
 func (b orderedBroker) AckDeadline() time.Duration { return b.deadline }
@@ -50,8 +40,7 @@ func (a *app) consumeOrdered(ackDeadline time.Duration, middlewares ...message.H
 	r := a.newRouter()
 	b := newBroker(a.t)
 	r.AddMiddleware(middlewares...)
-	closed, cancel := context.WithCancel(context.Background())
-	r.AddConsumerHandler("billing", "orders", router.Configure(orderedBroker{b, ackDeadline, closed, cancel}, a.sub), a.handler)
+	r.AddConsumerHandler("billing", "orders", router.Configure(orderedBroker{fake.EndAtClose(b), ackDeadline}, a.sub), a.handler)
 	a.run(r)
 	return b
 }

@@ -131,20 +131,16 @@ func TestA23_B12_RescueKeepsMessagesThatShareAnID(t *testing.T) {
 }
 
 // lateBroker finishes subscribing only after the first handler has acked a message.
-type lateBroker struct {
-	*broker
-	first chan *message.Message
-}
-
-func (b lateBroker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	out, err := b.broker.Subscribe(ctx, topic)
-	select {
-	case m := <-b.first:
-		<-m.Acked()
-	default:
-		b.first <- b.push(msg("a"))
-	}
-	return out, err
+func lateBroker(t *testing.T, first chan *message.Message) message.Subscriber {
+	b := newBroker(t)
+	return fake.AfterSubscribe(b, func(context.Context) {
+		select {
+		case m := <-first:
+			<-m.Acked()
+		default:
+			first <- b.push(msg("a"))
+		}
+	})
 }
 
 // The first handler waits for the checks of the second, whose Subscribe waits for the first handler's ack.
@@ -153,8 +149,8 @@ func TestStartupContinuesAfter30SecondsIfSubscribeWaitsForAnAck(t *testing.T) {
 		r := a.newRouter()
 		first := make(chan *message.Message, 1)
 		began := time.Now()
-		r.AddConsumerHandler("billing", "orders", lateBroker{newBroker(t), first}, a.handler)
-		r.AddConsumerHandler("mail", "orders", lateBroker{newBroker(t), first}, a.handler)
+		r.AddConsumerHandler("billing", "orders", lateBroker(t, first), a.handler)
+		r.AddConsumerHandler("mail", "orders", lateBroker(t, first), a.handler)
 		a.run(r)
 		require.Equal(t, 30*time.Second, time.Since(began)) // by the fake clock
 		require.Equal(t, []string{"a"}, a.finish())
