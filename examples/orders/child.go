@@ -13,6 +13,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"go.opentelemetry.io/otel/metric/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -126,7 +127,7 @@ func runForwarder(ctx context.Context, app stack, child childConfig, cfg config,
 // processes.
 func runConsumer(ctx context.Context, role string, app stack, child childConfig, cfg config, ready func()) error {
 	count := newFileTally(child.Directory)
-	routerConfig := app.routerConfig(child.Inbox, countingMeterProvider{count: count})
+	routerConfig := app.routerConfig(child.Inbox, countingMeterProvider{MeterProvider: noop.NewMeterProvider(), count: count})
 	routerConfig.EnableAccepted = router.Off // handle only messages from the subscriber below
 
 	r, err := router.New(routerConfig, newLogger(cfg))

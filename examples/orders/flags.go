@@ -50,7 +50,7 @@ func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 	flags.BoolVar(&cfg.mysql, "mysql", false, "use MariaDB or MySQL instead of Postgres; requires -real")
 	flags.IntVar(&cfg.kills, "kills", 12, "number of processes to kill in each pass; ignored with -broker")
 	flags.StringVar(&cfg.metrics, "metrics", "", "serve Prometheus metrics at this address, such as 127.0.0.1:9464, while the\n"+
-		"demo runs; requires -broker")
+		"demo runs; requires -broker, and the build tag prometheus")
 	flags.BoolVar(&cfg.verbose, "v", false, "write the logs of the library and of Watermill to stderr")
 
 	err := flags.Parse(args)
@@ -103,6 +103,9 @@ func (c *config) validateAndReadEnv() error {
 	if c.metrics != "" && !c.broker {
 		errs = append(errs, errors.New(
 			"-metrics requires -broker, because the other modes run the handlers in child processes"))
+	}
+	if c.metrics != "" && !hasExporter {
+		errs = append(errs, errors.New("-metrics requires the Prometheus exporter; add -tags prometheus after go run"))
 	}
 	if c.mysql && !c.real {
 		errs = append(errs, errors.New("-mysql requires -real, because the other modes use SQLite"))

@@ -63,7 +63,7 @@ Examples:
   go run ./examples/orders -orders 200 -seed 7
   go run ./examples/orders -keep -dir .        # keep the databases, to inspect with sqlite3
   go run ./examples/orders -broker             # one process, with an in-memory broker
-  go run ./examples/orders -broker -orders 100000 -metrics 127.0.0.1:9464
+  go run -tags prometheus ./examples/orders -broker -orders 100000 -metrics 127.0.0.1:9464
   make demo-real                               # start Postgres and RabbitMQ, and run with -real
   make demo-real ARGS=-mysql                   # use MariaDB instead of Postgres
   ` + postgresVariable + `=postgres://... ` + amqpVariable + `=amqp://... \

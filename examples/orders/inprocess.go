@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jmoiron/sqlx"
-	"go.opentelemetry.io/otel/sdk/metric"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -30,9 +29,8 @@ func runInProcess(ctx context.Context, cfg config, p pass) (result, error) {
 	count := newMemoryTally()
 	dice := newDice(cfg.seed)
 	broker := newBroker(cfg.workers, dice, count)
-	reader := metric.NewManualReader()
 
-	meters, stopServing, err := newMeters(cfg, reader)
+	exporter, stopServing, err := serveMetrics(cfg)
 	if err != nil {
 		return result{}, err
 	}
@@ -40,7 +38,7 @@ func runInProcess(ctx context.Context, cfg config, p pass) (result, error) {
 
 	app := newStack(db, dialect.SQLite, Topics{Placed: "orders_placed", Charged: "orders_charged"})
 
-	routerConfig := app.routerConfig(p.inbox, meters)
+	routerConfig := app.routerConfig(p.inbox, countingMeterProvider{MeterProvider: exporter, count: count})
 	routerConfig.Publisher = broker // with a Publisher, the router also runs the outbox forwarder
 
 	r, err := router.New(routerConfig, newLogger(cfg))
@@ -62,10 +60,6 @@ func runInProcess(ctx context.Context, cfg config, p pass) (result, error) {
 	})
 
 	if err := group.Wait(); err != nil {
-		return result{}, err
-	}
-
-	if err := readSkipped(ctx, reader, count); err != nil {
 		return result{}, err
 	}
 

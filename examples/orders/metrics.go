@@ -1,3 +1,5 @@
+//go:build prometheus
+
 package main
 
 import (
@@ -9,14 +11,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	exporter "go.opentelemetry.io/otel/exporters/prometheus"
-	"go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/metric"
+	"go.opentelemetry.io/otel/metric/noop"
+	sdk "go.opentelemetry.io/otel/sdk/metric"
 )
 
-// newMeters returns a meter provider whose metrics can be collected through reader. With
-// -metrics, it also serves them to Prometheus until stop is called.
-func newMeters(cfg config, reader metric.Reader) (meters *metric.MeterProvider, stop func(), err error) {
+const hasExporter = true
+
+// serveMetrics returns a meter provider. With -metrics, it serves that provider's metrics to Prometheus until stop is
+// called.
+func serveMetrics(cfg config) (meters metric.MeterProvider, stop func(), err error) {
 	if cfg.metrics == "" {
-		return metric.NewMeterProvider(metric.WithReader(reader)), func() {}, nil
+		return noop.NewMeterProvider(), func() {}, nil
 	}
 
 	registry := prometheus.NewRegistry()
@@ -52,5 +58,5 @@ func newMeters(cfg config, reader metric.Reader) (meters *metric.MeterProvider, 
 		_ = server.Close()
 		<-served
 	}
-	return metric.NewMeterProvider(metric.WithReader(reader), metric.WithReader(exported)), stop, nil
+	return sdk.NewMeterProvider(sdk.WithReader(exported)), stop, nil
 }
