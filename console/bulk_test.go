@@ -38,24 +38,6 @@ func (b *bench) applyToAll(t *testing.T, query string) (page string) {
 	return page
 }
 
-func TestE1_ListsAndActionsReachEveryMessageWithAnOrderingKey(t *testing.T) {
-	onEach(t, func(t *testing.T, b *bench) {
-		// The last message by ordering key is due first. Groups of 700 share a due time.
-		const n = 10_050
-		columns := "topic, message_id, payload, metadata, ordering_key, rejections, last_error, due_at"
-		values := fmt.Sprintf("'orders', 'm-' || i, '', '{}', 'k-' || (100000 + i), 1, 'failed', %s", b.inSeconds(fmt.Sprintf("3600 + (%d - i + 699) / 700", n)))
-		b.fill(t, n, "INSERT INTO inbox_stored (consumer, "+columns+") SELECT 'billing', "+values)
-		b.fill(t, n, "INSERT INTO outbox_messages ("+columns+") SELECT "+values)
-
-		for _, box := range []string{"inbox", "outbox"} {
-			page := b.get(t, box+"?state=retrying", http.StatusOK)
-			require.Contains(t, page, fmt.Sprintf(">m-%d<", n))
-			require.NotContains(t, page, "may be incomplete")
-			require.Contains(t, b.applyToAll(t, "action=retry&state=retrying&box="+box), fmt.Sprintf("<strong>%d</strong> of <strong>%[1]d</strong>", n))
-		}
-	})
-}
-
 func TestE1_ReplayOfAllMessagesKeepsTheirOrder(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		const n = 600 // several steps of a scan

@@ -134,21 +134,6 @@ func TestE13_SearchBoxListsEveryMatchOnce(t *testing.T) {
 	}
 }
 
-func TestE13_SearchBoxSharesOneRowLimit(t *testing.T) {
-	b := onSQLite(t)
-	b.many(t, 30_000)
-	b.fill(t, 30_000, "INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) SELECT 'orders', 'o-' || i, x'7b7d', '{}', 1")
-
-	pages := b.followSearch(t, "Support <support@example.com>")
-
-	require.Len(t, pages, 2)
-	require.Equal(t, "No match so far.", verdict(pages[0]))
-	require.Contains(t, pages[0], "of 50,000 messages")
-	require.Regexp(t, `In the inbox, it got .* number \d+\. In the outbox, it got .* number \d+\.`, pages[0])
-	require.Equal(t, "Nothing found in any payload or correlation ID.", verdict(pages[1]))
-	require.Contains(t, pages[1], "of 10,000 messages")
-}
-
 func TestE13_ContinuedSearchBoxRetainsTheMatchedText(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		outlastSampler(t)

@@ -389,6 +389,8 @@ func (noOpStore) Abandon(context.Context, inbox.Key) (bool, error)           { r
 
 // B8: collecting the details that are logged for duplicates costs a new message only one allocation.
 func TestB8_FreshMessageAllocatesLittle(t *testing.T) {
+	testutil.Extended(t) // the core tier compiles without inlining, which adds allocations
+
 	handler := middleware.Inbox(noOpStore{}, fixedConsumer)(returning(nil))
 	msg := message.NewMessage("m", nil)
 

@@ -17,6 +17,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -111,6 +112,8 @@ func parentOf(span sdktrace.ReadOnlySpan, among []sdktrace.ReadOnlySpan) sdktrac
 
 // The limits apply to the whole chain, with tracing turned off.
 func TestAllocationsOfADelivery(t *testing.T) {
+	testutil.Extended(t) // the core tier compiles without inlining, which adds allocations
+
 	// The default provider keeps recording once another test has installed a provider.
 	before := otel.GetTracerProvider()
 	otel.SetTracerProvider(noop.NewTracerProvider())

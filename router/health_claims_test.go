@@ -21,6 +21,8 @@ import (
 )
 
 func TestA25_NotReadyWhileEveryClaimFails(t *testing.T) {
+	testutil.Extended(t)
+
 	for table, queue := range map[string]string{"outbox_messages": "the outbox", "inbox_stored": `consumer "jobs"`} {
 		t.Run(table, func(t *testing.T) {
 			t.Parallel()

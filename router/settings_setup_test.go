@@ -59,6 +59,14 @@ var (
 	}, inboxKinds...)
 )
 
+// extendedUnlessMain leaves a cell of a table to the extended tier, unless it has the main kind of broker or of inbox
+// subscriber.
+func extendedUnlessMain(t *testing.T, kind subscriberKind) {
+	if kind != onBroker && kind != onInbox {
+		testutil.Extended(t)
+	}
+}
+
 // fieldNames returns the names of the fields of T. A field that is a struct is replaced by its fields.
 func fieldNames[T any]() (names []string) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[T]()) {

@@ -212,6 +212,8 @@ func TestA22_ConfigAcceptedAppliesToEveryHandlerWithAnInbox(t *testing.T) {
 	for field, setting := range storedSettings {
 		for _, kind := range except(allKinds, onBrokerOnly) {
 			t.Run(field+"/"+string(kind), func(t *testing.T) {
+				extendedUnlessMain(t, kind)
+
 				synctest.Test(t, func(t *testing.T) {
 					c := newSettingsCell(t, kind)
 					c.config.EnableInbox = router.On
@@ -227,6 +229,8 @@ func TestA22_InboxSubscriberOverridesConfigAccepted(t *testing.T) {
 	for field, setting := range storedSettings {
 		for _, kind := range inboxKinds {
 			t.Run(field+"/"+string(kind), func(t *testing.T) {
+				extendedUnlessMain(t, kind)
+
 				synctest.Test(t, func(t *testing.T) {
 					c := newSettingsCell(t, kind)
 					c.config.Accepted = setting.overridden

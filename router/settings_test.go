@@ -375,6 +375,8 @@ func TestA22_EachSubscriberSettingAppliesOrIsRejected(t *testing.T) {
 
 		for _, kind := range allKinds {
 			t.Run(name+"/"+string(kind), func(t *testing.T) {
+				extendedUnlessMain(t, kind)
+
 				synctest.Test(t, func(t *testing.T) {
 					c := newSettingsCell(t, kind)
 					setting.set(c)

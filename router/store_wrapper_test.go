@@ -96,6 +96,8 @@ func TestB6_WrappedStoreSchedulesARetry(t *testing.T) {
 }
 
 func TestA22_WrapperThatOverridesBuryDoesNotCompile(t *testing.T) {
+	testutil.Extended(t)
+
 	output, err := exec.CommandContext(t.Context(), "go", "build", "./testdata/overridesbury").CombinedOutput()
 
 	require.Error(t, err)

@@ -22,11 +22,22 @@ jobs:
       - &trust
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
-      # .ci/run does not shuffle cached packages.
-      - run: make test test-release UNCACHED=1
-        if: ${{ github.event_name != 'pull_request' }}
+      # .ci/run compiles the core tier, but runs its tests only as part of the extended tier.
+      - run: make test
       - run: make vuln
         if: ${{ !cancelled() }}
+
+  release-tier:
+    if: ${{ github.event_name != 'pull_request' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container: *debian
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # the tests of upgrades build an earlier release
+      - *trust
+      - run: make test TIER=release
 
   matrix:
     if: ${{ github.event_name == 'workflow_dispatch' }}

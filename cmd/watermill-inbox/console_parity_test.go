@@ -23,6 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -62,6 +63,8 @@ func parityFilters() map[string]parityFilter {
 }
 
 func TestCLIAndConsoleSelectTheSameMessages(t *testing.T) {
+	testutil.Extended(t)
+
 	fixture := messagesForEveryFilter(t)
 
 	// The outbox's pending list is omitted: in the CLI, it is documented to include scheduled and retrying messages.

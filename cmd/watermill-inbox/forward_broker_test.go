@@ -23,7 +23,7 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 	// Importing servicetest would add its dependencies to this module's go.mod.
 	brokerURL := os.Getenv(services.AMQPVariable)
 	if brokerURL == "" {
-		t.Skipf("%s is not set; `make test` starts the server", services.AMQPVariable)
+		testutil.MissingServer(t, services.AMQPVariable+" is not set; `make test` starts the server")
 	}
 
 	broker, err := url.Parse(brokerURL)

@@ -1,3 +1,5 @@
+//go:build release
+
 package main
 
 import (
@@ -8,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -32,6 +35,13 @@ import (
 )
 
 const replicaArgument = "replica"
+
+// init runs a replica instead of the tests, if the test below has started this binary as one.
+func init() {
+	if len(os.Args) == 4 && os.Args[1] == replicaArgument {
+		log.Fatal(runReplica(os.Args[2], os.Args[3]))
+	}
+}
 
 func TestKilledReplicasChargeEachInvoiceOnce(t *testing.T) {
 	testutil.Extended(t)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"log"
 	"os"
 	"strings"
 	"testing"
@@ -13,13 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
-func TestMain(m *testing.M) {
-	// The test of kills starts this binary again, as a replica.
-	if len(os.Args) == 4 && os.Args[1] == replicaArgument {
-		log.Fatal(runReplica(os.Args[2], os.Args[3]))
-	}
-	servicetest.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 func TestDemoPrintsTheOutputInTheReadme(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -39,6 +39,6 @@ func RequireIdle(t testing.TB, pool interface{ Stats() sql.DBStats }) {
 	t.Helper()
 	inUse := func() int { return pool.Stats().InUse }
 
-	// The test runner does not rerun a test whose output has the words "connection leaked".
+	// tests/internal/rerun does not rerun a test whose output has the words "connection leaked".
 	EventuallyEqual(t, "an idle pool, but a connection leaked", 0, inUse)
 }

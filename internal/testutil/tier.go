@@ -1,24 +1,28 @@
 package testutil
 
-import "testing"
-
-// The test runner (tests/internal/gotest) recognizes the skip messages of this file. By default, it
-// treats any other skipped test as a failure.
-
-// Deferred is the skip message of [Extended].
-const Deferred = "runs in .ci/run or make test-release"
+import (
+	"os"
+	"testing"
+)
 
 // Extended marks a test that "make test" leaves to a later tier. It skips the test if the -short
 // flag is set.
 func Extended(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip(Deferred)
+		t.Skip("runs in .ci/run")
 	}
 }
 
-// NoVersionList is the prefix of the skip message for a module whose releases the module proxy refuses to list.
-const NoVersionList = "the module proxy does not list the releases of "
+// RequireServersVariable is the environment variable that the tiers and the matrix set, so that a missing server
+// cannot hide a failure.
+const RequireServersVariable = "WATERMILL_INBOX_REQUIRE_SERVERS"
 
-// OldPostgres is the prefix of the skip message of servicetest.NeedsPostgres.
-const OldPostgres = "Postgres is too old"
+// MissingServer ends a test that lacks a server. The test fails in a tier, and is skipped in a plain "go test".
+func MissingServer(t testing.TB, reason string) {
+	t.Helper()
+	if os.Getenv(RequireServersVariable) != "" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}

@@ -1,3 +1,5 @@
+//go:build release
+
 package main
 
 import (
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
@@ -24,7 +27,7 @@ func TestMain(m *testing.M) {
 func TestEveryCaseRuns(t *testing.T) {
 	s := servers{os.Getenv(services.PostgresVariable), os.Getenv(services.AMQPVariable), os.Getenv(services.MySQLVariable)}
 	if s.postgres == "" || s.rabbitmq == "" || s.mariadb == "" {
-		t.Skip("no servers: run `make test-release`, which starts them")
+		testutil.MissingServer(t, "no servers: run `make test TIER=release`, which starts them")
 	}
 
 	for _, b := range cases(false) {

@@ -1,3 +1,5 @@
+//go:build release
+
 package main
 
 import (
@@ -11,13 +13,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
 func TestMeterCountsBeginAndCommit(t *testing.T) {
 	dsn := os.Getenv(services.PostgresVariable)
 	if dsn == "" {
-		t.Skip("no servers: run `make test-release`, which starts them")
+		testutil.MissingServer(t, "no servers: run `make test TIER=release`, which starts them")
 	}
 	r := measureCase(t.Context(), benchmark{open: func(t *T) []side {
 		ctx := t.Context()

@@ -1,3 +1,5 @@
+//go:build release
+
 package main
 
 import (
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
@@ -21,7 +24,7 @@ func TestEverySustainedSideRuns(t *testing.T) {
 	}
 
 	if s.postgres == "" || s.mariadb == "" {
-		t.Skip("no servers: run `make test-release`, which starts them")
+		testutil.MissingServer(t, "no servers: run `make test TIER=release`, which starts them")
 	}
 
 	for _, side := range sustainedSides() {

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package compat tests that this release can open the data of earlier releases. The databases in testdata were written
 // by those releases (see tests/internal/compat/fill) and are listed in tests/compat/README.md.
 package compat

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package docs checks the documentation's names, links and snippets against the code.
 package docs
 

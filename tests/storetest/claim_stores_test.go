@@ -24,27 +24,6 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	}
 }
 
-func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
-	for _, d := range claimDatabases {
-		t.Run(d.name, func(t *testing.T) {
-			t.Parallel()
-			work := d.prepare(t)(t)
-
-			claimtest.ScheduledKeys(t, outboxstore.New(work))
-			claimtest.ScheduledKeys(t, claimtest.Inbox(work, "billing"))
-		})
-	}
-}
-
-func TestC3_C7_ClaimsWithoutABacklog(t *testing.T) {
-	for _, d := range claimDatabases {
-		t.Run(d.name, func(t *testing.T) {
-			t.Parallel()
-			claimtest.Trickle(t, d.prepare(t)(t))
-		})
-	}
-}
-
 func TestC3_FirstOrderingKeyIsClaimedInOrder(t *testing.T) {
 	for _, d := range claimDatabases {
 		t.Run(d.name, func(t *testing.T) { claimtest.FirstKey(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })

@@ -65,3 +65,12 @@ func FuzzD6_Envelope(f *testing.F) {
 		}
 	})
 }
+
+// withoutContext returns got with want's message if the two messages have the same content. Distinct Message values
+// never compare equal.
+func withoutContext(got, want outboxstore.Envelope) outboxstore.Envelope {
+	if got.Message.Equals(want.Message) {
+		got.Message = want.Message
+	}
+	return got
+}

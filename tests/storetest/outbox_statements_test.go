@@ -1,3 +1,5 @@
+//go:build extended
+
 package storetest_test
 
 import (
@@ -134,13 +136,4 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			})
 		})
 	}
-}
-
-// withoutContext returns got with want's message if the two messages have the same content. Distinct Message values
-// never compare equal.
-func withoutContext(got, want outboxstore.Envelope) outboxstore.Envelope {
-	if got.Message.Equals(want.Message) {
-		got.Message = want.Message
-	}
-	return got
 }

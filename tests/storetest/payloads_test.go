@@ -10,17 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/payloadtest"
 )
-
-func TestD8_PayloadsAreUnchangedInEveryMode(t *testing.T) {
-	for _, d := range modes() {
-		t.Run(d.name, func(t *testing.T) {
-			t.Parallel()
-			payloadtest.Unchanged(t, d.prepare(t)(t))
-		})
-	}
-}
 
 // D8: a dialect that adds its own append to the built-in file also has append_binary.
 func TestD8_CustomAppendTakesPrecedence(t *testing.T) {

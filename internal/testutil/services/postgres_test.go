@@ -1,3 +1,5 @@
+//go:build extended
+
 package services
 
 import (
@@ -7,11 +9,16 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func TestStopLeavesNoProcessOrData(t *testing.T) {
-	if os.Getenv(postgres.control) == "" || strings.Contains(os.Getenv(ExternalVariable), postgres.name) {
-		t.Skip("needs to start Postgres: run `make test`")
+	if strings.Contains(os.Getenv(ExternalVariable), postgres.name) {
+		t.Skip("the run uses a Postgres of yours, and this test must start one")
+	}
+	if os.Getenv(postgres.control) == "" {
+		testutil.MissingServer(t, "needs to start Postgres: run `make test TIER=extended`")
 	}
 
 	running, err := Start(t.Context(), Options{Only: []string{"postgres"}, Private: true})

@@ -13,13 +13,9 @@ import (
 // Go reruns a cached test if an environment variable that the test has read has changed. The servers get new ports in
 // every run, so their addresses would always defeat that cache. The go command therefore sees the servers' versions
 // in place of each address, and the test binary restores the addresses before its first test.
-const (
-	// VersionsVariable is the environment variable that holds the result of [Running.Versions].
-	VersionsVariable = "WATERMILL_INBOX_SERVER_VERSIONS"
 
-	// hiddenAddressesVariable carries the addresses past the go command, as a JSON object.
-	hiddenAddressesVariable = "WATERMILL_INBOX_HIDDEN_ADDRESSES"
-)
+// hiddenAddressesVariable carries the addresses past the go command, as a JSON object.
+const hiddenAddressesVariable = "WATERMILL_INBOX_HIDDEN_ADDRESSES"
 
 // DatabaseVariable selects the database of the quickstart and the CLI. It may point to production, so the tests use
 // [PostgresVariable] instead.
@@ -51,26 +47,26 @@ func (r *Running) Versions(ctx context.Context) (string, error) {
 	return strings.Join(versions, ", "), nil
 }
 
-// HideAddresses returns the variables to add to the environment of "go test", so that it can cache the tests that
-// use servers. Without [VersionsVariable], it returns none, and a new address reruns the tests.
-func HideAddresses() []string {
-	versions := os.Getenv(VersionsVariable)
+// HideAddresses rewrites the servers' variables for "go test", so that it can cache the tests that use them.
+// versions is the result of [Running.Versions]. If it is empty, the addresses stay, and a new one reruns the tests.
+func HideAddresses(variables []string, versions string) []string {
 	if versions == "" {
-		return nil
+		return variables
 	}
 
-	var variables []string
+	var rewritten []string
 	addresses := map[string]string{}
-	for _, name := range addressVariables() {
-		// The variable of a missing server stays unset, so that no result from a run with that server is reused.
-		if address := os.Getenv(name); address != "" {
-			addresses[name] = address
-			variables = append(variables, name+"="+versions)
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		if value != "" && slices.Contains(addressVariables(), name) {
+			addresses[name] = value
+			value = versions
 		}
+		rewritten = append(rewritten, name+"="+value)
 	}
 
 	encoded, _ := json.Marshal(addresses) // a map of strings always encodes
-	return append(variables, hiddenAddressesVariable+"="+string(encoded))
+	return append(rewritten, hiddenAddressesVariable+"="+string(encoded))
 }
 
 // addressVariables returns the names of the variables whose values differ in every run.

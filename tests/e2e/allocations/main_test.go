@@ -1,9 +1,11 @@
+//go:build extended
+
 // Package allocations_test pins the allocations and the stack of a successful delivery through the whole
 // router, and the allocations of an outgoing message. The tests measure the process, so none of them is parallel.
 //
 // To see where the allocations are:
 //
-//	go test ./tests/e2e/allocations -run 'Allocations/pgx/plain' -memprofile mem.out -memprofilerate 1
+//	go test -tags extended ./tests/e2e/allocations -run 'Allocations/pgx/plain' -memprofile mem.out -memprofilerate 1
 package allocations_test
 
 import (

@@ -1,8 +1,9 @@
+//go:build extended
+
 package ambient
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +13,6 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -23,7 +23,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 const (
@@ -177,14 +176,6 @@ func TestB14_DriverErrorsOfAnUnusableTransactionRunNoHook(t *testing.T) {
 			require.Zero(t, hooks.Load(), log)
 		})
 	}
-}
-
-func driverTx(ctx context.Context) database {
-	if tx, err := uow.Tx[pgx.Tx](ctx); err == nil {
-		return fromPgx(tx)
-	}
-	tx, _ := uow.Tx[*sql.Tx](ctx)
-	return fromSQL(tx)
 }
 
 func TestB14_RejectedWorkOfASuccessfulHandlerRunsNoHook(t *testing.T) {

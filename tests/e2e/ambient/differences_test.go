@@ -1,3 +1,5 @@
+//go:build extended
+
 package ambient
 
 import (
@@ -12,102 +14,17 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
-	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// pattern is ordinary repository code, which a handler runs.
-type pattern struct {
-	name    string
-	drivers []string // nil means all
-
-	// The outcomes list the committed charges, and end with "failed" if the handler did.
-	pool    string
-	ambient string // "" if it is that of the pool
-
-	events string // that a dry run logs
-	unseen string // the start of the row in the guide, if a dry run cannot see the difference
-
-	before func(context.Context, *stage) // runs in a middleware
-	run    func(context.Context, *stage) error
-}
-
-// stage is the database of a pattern, in one of the three modes.
-type stage struct {
-	*fixture
-	database
-	t   *testing.T
-	std *sql.DB // nil for pgxpool
-	pgx pgxDBTX // nil for the other drivers
-
-	site  string    // that a dry run must log
-	conn  *sql.Conn // from before
-	after func()    // runs in the middleware, after the commit
-}
-
 var modes = []string{"pool", "dry run", "ambient"}
-
-func newStage(t *testing.T, driver, mode string) stage {
-	s := stage{fixture: newFixture(t, driver, 16), t: t}
-	var opts []uow.AmbientOption
-	if mode == "dry run" {
-		opts = append(opts, uow.DryRun())
-	}
-
-	if s.native == nil {
-		s.std = s.pool
-		if mode != "pool" {
-			s.std = s.sql(t, opts...)
-		}
-		s.database = fromDB(s.std)
-		return s
-	}
-
-	cfg := s.native.Config()
-	cfg.PrepareConn = nil
-	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
-	require.NoError(t, err)
-	t.Cleanup(pool.Close)
-
-	s.work = uow.New(pgxuow.Pool(pool), dialect.Postgres)
-	s.pgx = pool
-	s.database = fromPgx(pool)
-	if mode != "pool" {
-		db := pgxuow.Ambient(s.work, opts...)
-		s.database = fromPgx(db)
-		s.pgx = db
-	}
-
-	return s
-}
-
-// around is the middleware of a pattern. It sends the handler's result to done.
-func (s *stage) around(p *pattern, done chan<- error) message.HandlerMiddleware {
-	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			s.site = ""
-			s.after = func() {}
-
-			if p.before != nil {
-				p.before(msg.Context(), s)
-			}
-
-			_, err := next(msg)
-			s.after()
-			done <- err
-			return nil, err
-		}
-	}
-}
 
 var findingEvent = regexp.MustCompile(`event=(?:dry_run_(\w+)|(context_lost))`)
 

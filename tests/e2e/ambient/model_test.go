@@ -1,3 +1,5 @@
+//go:build extended
+
 package ambient
 
 import (
@@ -11,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -191,6 +194,8 @@ func (p *program) read() {
 // The program continues after every error. It commits exactly the writes that were reported as successful and
 // not rolled back, or nothing. It succeeds unless a rollback covers other work.
 func TestA29_OverlappingTransactionsMatchModel(t *testing.T) {
+	harness.RapidDefaults(60, 30)
+
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
 		db := f.open(t)
 		outbox := outboxstore.New(f.work)

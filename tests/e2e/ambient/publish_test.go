@@ -1,18 +1,17 @@
+//go:build extended
+
 package ambient
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"log"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -126,23 +125,6 @@ var publishings = []publishing{
 		p.site = nextLine()
 		return must(inboxstore.NewPublisher(inboxstore.New(p.work), inboxstore.PublisherConfig{})).Publish("events", lostEvent("a"))
 	}},
-}
-
-// captureDefaultLog collects the lines of log/slog. The test cannot run in parallel.
-func captureDefaultLog(t *testing.T) *bytes.Buffer {
-	out := new(bytes.Buffer)
-	previous := log.Writer()
-	log.SetOutput(out)
-	t.Cleanup(func() { log.SetOutput(previous) })
-	return out
-}
-
-// events returns the sorted IDs of the committed messages on the topic "events".
-func (f *fixture) events(t require.TestingT) (ids []string) {
-	require.NoError(t, sqlx.NewDb(f.admin.DB, "").Select(&ids, `
-		SELECT message_id FROM outbox_messages WHERE topic = 'events'
-		UNION ALL SELECT message_id FROM inbox_stored WHERE topic = 'events' ORDER BY 1`))
-	return ids
 }
 
 func TestA29_PublishWithoutTheContextIsLogged(t *testing.T) {

@@ -1,9 +1,10 @@
+//go:build extended
+
 package amqp_test
 
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
@@ -18,15 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
-
-func strictRouter(t *testing.T, accepted ...string) *router.Router {
-	r, err := router.New(router.Config{
-		Inbox: inboxstore.New(testdb.New(t).Work), Strict: true, AcceptWarnings: accepted,
-		Accepted: inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond}, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}},
-	}, nil)
-	require.NoError(t, err)
-	return r
-}
 
 var unprotected = router.SubscriberConfig{EnableInbox: router.Off}
 

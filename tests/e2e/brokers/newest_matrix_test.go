@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	traits "github.com/watermill-inbox/watermill-inbox/internal/broker"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
@@ -66,7 +65,7 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 
 		out, err := cmd.Output()
 		if module, ok := strings.CutSuffix(args[0], "@upgrade"); ok && err != nil && strings.Contains(stderr.String(), path.Base(module)+"/@v/list: 403") {
-			t.Skip(testutil.NoVersionList + module + ", so only its version in go.mod is tested")
+			t.Skip("the module proxy does not list the releases of " + module + ", so only its version in go.mod is tested")
 		}
 
 		require.NoError(t, err, "%s\n%s%s", cmd, out, &stderr)
@@ -82,7 +81,7 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 	t.Log(run(t, "list", append([]string{"-mod=mod", "-m"}, upgradedModules...)...))
 
 	for pkg, names := range probeTests {
-		out := run(t, "test", "-mod=mod", "-tags=matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
+		out := run(t, "test", "-mod=mod", "-tags=extended,release,matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
 		for _, name := range names {
 			require.Contains(t, out, "--- PASS: "+name+" ")
 		}

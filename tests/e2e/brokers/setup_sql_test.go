@@ -1,3 +1,5 @@
+//go:build release
+
 package brokers
 
 // Before you copy this setup, read its warnings in docs/transports.md. Further notes:

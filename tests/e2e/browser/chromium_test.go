@@ -1,3 +1,5 @@
+//go:build release
+
 // Package browser drives the pages of package console in a real browser.
 package browser
 

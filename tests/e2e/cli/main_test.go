@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package cli_test runs the command-line tool against real databases and brokers.
 package cli_test
 

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package consumers_test tests the registration of consumers: the checks of their names, and their retention.
 package consumers_test
 

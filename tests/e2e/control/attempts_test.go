@@ -1,7 +1,8 @@
+//go:build extended
+
 package control_test
 
 import (
-	"context"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -26,21 +27,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-type attemptsReader interface {
-	Attempts(ctx context.Context, name, messageID string) ([]inbox.Attempt, error)
-}
-
-// attemptTexts returns the attempts of a message as "number error".
-func attemptTexts(t *testing.T, store any, name, id string) (texts []string) {
-	attempts, err := store.(attemptsReader).Attempts(t.Context(), name, id)
-	require.NoError(t, err)
-	for _, a := range attempts {
-		require.WithinDuration(t, time.Now(), a.At, 10*24*time.Hour)
-		texts = append(texts, fmt.Sprint(a.Number, " ", a.Error))
-	}
-	return texts
-}
 
 // attemptsReject claims the due outbox rows and rejects them.
 func attemptsReject(t *testing.T, s stores, cause string) (rejections []storage.Rejection) {

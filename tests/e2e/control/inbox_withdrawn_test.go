@@ -1,3 +1,5 @@
+//go:build extended
+
 package control_test
 
 import (
@@ -23,18 +25,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-func (f inboxFixture) awaitState(id string, state inbox.State) {
-	f.t.Helper()
-
-	testutil.EventuallyNoError(f.t, fmt.Sprintf("%s to be %s", id, state), func() error {
-		found := f.find(id)
-		if len(found) != 1 || found[0].State != state {
-			return fmt.Errorf("found %+v", found)
-		}
-		return nil
-	})
-}
 
 // purgeAll repeats a purge in small steps until it has finished.
 func (f inboxFixture) purgeAll(keep inboxstore.Retention) {

@@ -1,3 +1,5 @@
+//go:build extended
+
 package control_test
 
 import (
@@ -19,15 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-const outboxMarker = "jane@example.com"
-
-// outboxPersonal returns a message that has text in every field that an erasure removes.
-func outboxPersonal(id, tenant, text string) outboxstore.Envelope {
-	msg := message.NewMessage(id, []byte(text))
-	msg.Metadata.Set(text, text)
-	return outboxstore.Envelope{Topic: "orders", Message: msg, Tenant: tenant, OrderingKey: text + id, ContentType: text, Source: text}
-}
-
 // erase also checks that a dry run predicts the result, and that nothing is left for a second run. It returns only the
 // counts.
 func (o outboxRig) erase(e inbox.Erasure) inbox.EraseResult {
@@ -46,62 +39,6 @@ func (o outboxRig) erase(e inbox.Erasure) inbox.EraseResult {
 	counts := results[1]
 	counts.Unfinished = nil
 	return counts
-}
-
-// outboxDump returns one line for each row of each table, with all its columns.
-func outboxDump(t *testing.T, s stores) (lines []string) {
-	all := tables
-	if s.work.Dialect().Name == dialect.MySQL.Name {
-		all = append([]string{"outbox_messages_ids", "outbox_messages_numbers"}, all...)
-	}
-
-	for _, table := range all {
-		lines = append(lines, outboxDumpTable(t, s.db, table)...)
-	}
-
-	return lines
-}
-
-func outboxDumpTable(t *testing.T, db *sql.DB, table string) (lines []string) {
-	rows, err := db.QueryContext(t.Context(), "SELECT * FROM "+table)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, rows.Close()) }()
-
-	columns, err := rows.Columns()
-	require.NoError(t, err)
-
-	for rows.Next() {
-		values := make([]sql.NullString, len(columns))
-		dest := make([]any, len(columns))
-		for i := range dest {
-			dest[i] = &values[i]
-		}
-
-		require.NoError(t, rows.Scan(dest...))
-		lines = append(lines, fmt.Sprint(table, values))
-	}
-
-	require.NoError(t, rows.Err())
-	return lines
-}
-
-func outboxLinesWith(lines []string, text string) (found []string) {
-	for _, line := range lines {
-		if strings.Contains(line, text) {
-			found = append(found, line)
-		}
-	}
-	return found
-}
-
-// outboxAttempt stores an entry of the attempt history whose message is gone.
-func outboxAttempt(t *testing.T, s stores, box, topic, id, tenant, text string) {
-	at := "1"
-	if s.work.Dialect().Name == dialect.Postgres.Name {
-		at = "now()"
-	}
-	outboxExec(t, s.db, fmt.Sprintf(`INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
-		VALUES ('%s', '%s', '%s', %s, 1, '%s', '%s')`, box, topic, id, at, tenant, text))
 }
 
 func TestF5_OutboxEraseTenant(t *testing.T) {

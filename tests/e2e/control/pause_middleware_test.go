@@ -1,3 +1,5 @@
+//go:build extended
+
 package control_test
 
 import (
@@ -30,18 +32,6 @@ func pauseInside(t *testing.T, s stores, wait time.Duration) message.HandlerMidd
 				time.Sleep(wait)
 			})
 			return next(msg)
-		}
-	}
-}
-
-func pauseOnError(react func(*message.Message, error) error) message.HandlerMiddleware {
-	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			produced, err := next(msg)
-			if err != nil {
-				return nil, react(msg, err)
-			}
-			return produced, nil
 		}
 	}
 }

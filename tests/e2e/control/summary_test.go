@@ -1,11 +1,11 @@
+//go:build extended
+
 package control_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,7 +17,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/console"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator/summary"
@@ -27,41 +26,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-// summaryConsole returns a console with empty caches.
-func summaryConsole(t *testing.T, s stores) *summary.Console {
-	page, err := console.New(console.Config{
-		Inbox: inboxstore.New(s.work), Outbox: outboxstore.New(s.work), Timeout: time.Minute,
-		Access: func(*http.Request) console.Access { return console.Operator },
-	})
-	require.NoError(t, err)
-	return page.(*summary.Console)
-}
-
-// summaryItems returns the summary's items of one kind.
-func summaryItems(t *testing.T, s stores, kind summary.Kind) (found []summary.Item) {
-	items, err := summaryConsole(t, s).Summary(t.Context(), nil)
-	require.NoError(t, err)
-
-	for _, item := range items {
-		require.NotEqual(t, summary.Incomplete, item.Kind, item.Text)
-		if item.Kind == kind {
-			found = append(found, item)
-		}
-	}
-
-	return found
-}
-
-func summaryPage(t *testing.T, s stores, path string) string {
-	page := summaryConsole(t, s)
-	w := httptest.NewRecorder()
-	page.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
-	require.Equal(t, http.StatusOK, w.Code, w.Body)
-	_, err := page.Summary(t.Context(), nil) // stops the sampling
-	require.NoError(t, err)
-	return w.Body.String()
-}
 
 func summaryAppend(t *testing.T, s stores, topic, id, key string) {
 	_, err := outboxstore.New(s.work).AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, OrderingKey: key, Message: message.NewMessage(id, nil)})

@@ -1,3 +1,5 @@
+//go:build extended
+
 package control_test
 
 import (
@@ -18,14 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// onFreshDatabases is like onSQL, for a scenario that changes the schema.
-func onFreshDatabases(t *testing.T, run scenario) {
-	t.Parallel()
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) { run(t, suite.SQL(t, suite.Pool.Fresh(t, engine))) })
-	}
-}
 
 // throttledFixture has three throttled consumers. The tenant acme has the last turn of billing and audit,
 // and a rate in billing and mailing.

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package cost_test checks that the work of every named statement follows its job, and not the size
 // of the tables or the planner's statistics.
 //
@@ -5,7 +7,7 @@
 // each statement reads. A statement that grows, or that no operation runs, needs a reason; see
 // reasons_test.go. To run one dialect under one condition, and list the cost of every statement:
 //
-//	go test ./tests/e2e/cost -run 'EveryStatement/postgres/^empty_statistics$' -v -costs
+//	go test -tags extended ./tests/e2e/cost -run 'EveryStatement/postgres/^empty_statistics$' -v -costs
 //
 // Coverage and outdated reasons are checked only if all conditions of a dialect run.
 package cost_test

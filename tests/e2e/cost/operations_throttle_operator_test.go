@@ -1,3 +1,5 @@
+//go:build extended
+
 package cost_test
 
 import (

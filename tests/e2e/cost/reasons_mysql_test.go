@@ -1,3 +1,5 @@
+//go:build extended
+
 package cost_test
 
 // mysqlReasons adds to commonReasons for MySQL and MariaDB.

@@ -1,3 +1,5 @@
+//go:build extended
+
 package cost_test
 
 // postgresReasons adds to commonReasons for Postgres.

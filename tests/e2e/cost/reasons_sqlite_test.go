@@ -1,3 +1,5 @@
+//go:build extended
+
 package cost_test
 
 // sqliteReasons adds to commonReasons for SQLite.

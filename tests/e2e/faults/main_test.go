@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package faults injects failures at every step of message processing, and checks that the library's guarantees hold.
 package faults
 

@@ -1,3 +1,5 @@
+//go:build extended
+
 package health
 
 import (
@@ -22,13 +24,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// fill opens n connections, and leaves them idle.
-func (s *service) fill(t *testing.T, n int) {
-	if n > 0 {
-		require.NoError(t, s.work.Do(t.Context(), func(context.Context) error { s.fill(t, n-1); return nil }))
-	}
-}
 
 // The connections become half open before a statement of one handler, and before the COMMIT of
 // another. Each message has only one attempt.

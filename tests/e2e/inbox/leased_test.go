@@ -24,6 +24,8 @@ import (
 // A15: a handler that outlasts its lease duration runs once, although another process keeps receiving the message. Its
 // output is sent only after it succeeds.
 func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
+	testutil.Extended(t)
+
 	t.Parallel() // the test spends most of its time waiting
 
 	for _, database := range fixture.Databases {

@@ -1,3 +1,5 @@
+//go:build extended
+
 package inbox_test
 
 import (

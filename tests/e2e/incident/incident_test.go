@@ -1,8 +1,10 @@
+//go:build release
+
 // Package incident_test acts out an outage of one consumer's dependency, and the recovery from it.
 //
 // The default run is small. For the figures in tests/bench/README.md, run:
 //
-//	go run ./tests/services/run -only postgres,rabbitmq -- go test ./tests/e2e/incident -v -timeout 1h -incident.messages 200000 -incident.phase 60s
+//	go run ./tests/services/run -only postgres,rabbitmq -- go test -tags release ./tests/e2e/incident -v -timeout 1h -incident.messages 200000 -incident.phase 60s
 package incident_test
 
 import (

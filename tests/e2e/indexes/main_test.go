@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package indexes_test tests how the indexes of migration 5 are built and checked. It is not part of
 // package migrate, because the library's module does not require the MySQL driver.
 package indexes_test

@@ -1,3 +1,5 @@
+//go:build release
+
 // Package install tests the installation of the library and the CLI from outside the workspace.
 package install
 
@@ -72,7 +74,7 @@ func environ(t *testing.T, remote string) []string {
 	private := path.Dir(library)
 	return slices.Concat(repository.Environ(), moduleCache(t), []string{
 		"GIT_CONFIG_GLOBAL=" + config, "GOWORK=off",
-		// Dependencies get the flags of make test-release, so that they share its builds. Each version of the library is
+		// Dependencies get the flags of the release tier, so that they share its builds. Each version of the library is
 		// compiled again, which is faster without inlining.
 		"GOFLAGS=-buildvcs=false -trimpath -gcflags=all=-dwarf=false '-ldflags=-s -w' '-gcflags=" + library + "/...=-dwarf=false -l'",
 		"GONOPROXY=" + private, "GONOSUMDB=" + private, "GOVCS=" + private + ":git",

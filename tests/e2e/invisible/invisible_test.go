@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package invisible_test checks that operations which must be invisible do not change the result. It needs no model.
 //
 // The test draws a configuration and a sequence of steps (sequence_test.go), and runs the sequence twice (run_test.go).
@@ -8,8 +10,8 @@
 //
 // The default run is short and has a fixed seed. Run these commands concurrently for a long one:
 //
-//	go test ./tests/e2e/invisible -run /sqlite -timeout 1h -rapid.checks 10000 -rapid.seed 42
-//	go run ./tests/services/run -- go test ./tests/e2e/invisible -run '/(postgres|mariadb)' -timeout 1h -rapid.checks 1000 -rapid.seed 42
+//	go test -tags extended ./tests/e2e/invisible -run /sqlite -timeout 1h -rapid.checks 10000 -rapid.seed 42
+//	go run ./tests/services/run -- go test -tags extended ./tests/e2e/invisible -run '/(postgres|mariadb)' -timeout 1h -rapid.checks 1000 -rapid.seed 42
 //
 // The seed fixes the sequences, but not the goroutine schedule. Add -count to reproduce a race.
 package invisible_test

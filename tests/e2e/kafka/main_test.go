@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package kafka_test tests package router/kafka on kfake, or on the cluster in kafkatest.Variable.
 package kafka_test
 

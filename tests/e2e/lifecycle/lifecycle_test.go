@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package lifecycle_test checks the message lifecycle against a reference model, through the public API.
 //
 // Each sequence draws a configuration (config_test.go) and a list of operations (operations_test.go, controls_test.go). After each
@@ -5,7 +7,7 @@
 //
 // The default run is short and has a fixed seed. Rapid's flags or RAPID_* variables select a longer one:
 //
-//	go test ./tests/e2e/lifecycle -run /sqlite -timeout 1h -rapid.checks 10000 -rapid.seed 42
+//	go test -tags extended ./tests/e2e/lifecycle -run /sqlite -timeout 1h -rapid.checks 10000 -rapid.seed 42
 //
 // The seed fixes the operations, but not the goroutine schedule. Add -count to reproduce a failure with overlapping operations.
 package lifecycle_test

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package middlewares_test checks what the application's middlewares see. They run only when the handler is meant to
 // run. They see a success only if the message is processed, is a duplicate, or one of them chose to drop it.
 //
@@ -7,7 +9,7 @@
 //
 // The default run is short and has a fixed seed. For a long run:
 //
-//	go test ./tests/e2e/middlewares -timeout 1h -rapid.checks 5000 -rapid.seed 42
+//	go test -tags extended ./tests/e2e/middlewares -timeout 1h -rapid.checks 5000 -rapid.seed 42
 //
 // The seed fixes the sequences, but not the goroutine schedule. Add -count to reproduce a race.
 package middlewares_test

@@ -1,3 +1,5 @@
+//go:build extended
+
 package mysql_test
 
 import (

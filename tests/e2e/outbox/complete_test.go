@@ -1,3 +1,5 @@
+//go:build extended
+
 package outbox_test
 
 import (
@@ -11,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/queuetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -30,6 +33,7 @@ func leaseNew(t *testing.T, store queuetest.Queue, e outboxstore.Envelope) outbo
 }
 
 func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 
 	for _, keep := range []bool{true, false} {

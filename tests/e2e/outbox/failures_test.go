@@ -1,3 +1,5 @@
+//go:build extended
+
 package outbox_test
 
 import (
@@ -27,6 +29,7 @@ var errBroker = errors.New("the broker says no")
 // C6: a broker outage under load counts no rejections and causes no busy polling of the store. After the outage, all
 // messages are published in order per key.
 func TestC6_OutageUnderLoad(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 
 	const perKey = 20

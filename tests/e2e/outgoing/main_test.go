@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package outgoing_test checks, on every database, which messages a handler or a Do callback may send: repeated IDs, the
 // handler's own ID, and the effect of a conflict on the dead hook.
 package outgoing_test

@@ -1,9 +1,11 @@
+//go:build extended
+
 // Package paths_test runs every scenario on every path that a message can take, in every mode of a handler.
 // Each combination is a cell. All cells of a scenario have the same outcome, unless a listed difference applies.
 //
 // To extend the table, add an entry to scenarios, paths or modes. To run some cells:
 //
-//	go test ./tests/e2e/paths -run 'TestScenarios/sqlite/permanent_error/accepted/leased'
+//	go test -tags extended ./tests/e2e/paths -run 'TestScenarios/sqlite/permanent_error/accepted/leased'
 package paths_test
 
 import (
@@ -98,13 +100,6 @@ func TestScenarios(t *testing.T) {
 	runTable(t, "sqlite", slices.Clone)
 	runTable(t, "postgres", sample)
 	runTable(t, "mariadb", sample)
-}
-
-// TestAllScenarios runs every cell on the servers. It omits SQLite, where TestScenarios runs every cell.
-func TestAllScenarios(t *testing.T) {
-	for _, engine := range []string{"postgres", "mariadb"} {
-		runTable(t, engine, slices.Clone)
-	}
 }
 
 // coordinates identifies a cell.

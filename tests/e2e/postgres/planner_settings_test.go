@@ -1,3 +1,5 @@
+//go:build extended
+
 package postgres_test
 
 import (

@@ -1,3 +1,5 @@
+//go:build extended
+
 package postgres_test
 
 import (
@@ -10,7 +12,6 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
@@ -18,11 +19,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/rowsecurity"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -40,17 +39,6 @@ func findRowSecurity(t *testing.T, work *uow.UnitOfWork) rowsecurity.Finding {
 	found, err := backend.Of(work).RowSecurity(t.Context())
 	require.NoError(t, err)
 	return found
-}
-
-// strictRouter returns a router with both stores, and a function that runs it until the test ends.
-func strictRouter(t *testing.T, work *uow.UnitOfWork, publisher message.Publisher, logger watermill.LoggerAdapter) (r *router.Router, start func()) {
-	r, err := router.New(router.Config{
-		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Strict: true,
-		AcceptWarnings: []string{"database_can_lose_messages", "ordering_unknown"}, // the test servers are not durable
-	}, logger)
-	require.NoError(t, err)
-
-	return r, func() { testutil.Run(t, r) }
 }
 
 func TestA14_RowSecurityIsFoundOnEveryTable(t *testing.T) {

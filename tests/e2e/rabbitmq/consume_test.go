@@ -81,6 +81,8 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 // A20: running handlers finish and commit while the router closes. The next router does not repeat their messages, and
 // no waiting message is lost.
 func TestA20_A4_RollingRestart(t *testing.T) {
+	testutil.Extended(t)
+
 	t.Parallel()
 
 	const messages, restarts = 600, 6

@@ -1,3 +1,5 @@
+//go:build release
+
 // Package release tests .ci/release, which tags and pushes the published modules.
 package release
 

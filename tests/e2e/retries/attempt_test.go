@@ -1,3 +1,5 @@
+//go:build extended
+
 package retries_test
 
 import (
@@ -19,18 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// recordAttempts makes the handler record its attempt number and fail.
-func (a *app) recordAttempts() *recorder {
-	seen := &recorder{}
-	a.handler = func(m *message.Message) error {
-		n, err := middleware.Attempt(m.Context())
-		assert.NoError(a.t, err)
-		seen.add(fmt.Sprint(m.UUID, n))
-		return errDown
-	}
-	return seen
-}
 
 // The SQLite pool has one connection.
 func TestB14_AttemptCountsStoredDeliveries(t *testing.T) {

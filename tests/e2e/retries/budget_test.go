@@ -1,3 +1,5 @@
+//go:build extended
+
 package retries_test
 
 import (
@@ -19,17 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-func (a *app) attempts(id string) int {
-	failing, err := a.store.Failing(a.t.Context(), inboxstore.DeadFilter{})
-	require.NoError(a.t, err)
-	for _, f := range failing {
-		if f.MessageID == id {
-			return f.Attempts
-		}
-	}
-	return 0
-}
 
 func TestB6_RetryAfterBudget(t *testing.T) {
 	onSQL(t, func(t *testing.T, a *app) {

@@ -1,7 +1,8 @@
+//go:build extended
+
 package retries_test
 
 import (
-	"cmp"
 	"errors"
 	"testing"
 
@@ -9,24 +10,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
-
-// eventID is a MessageID function that prefers the metadata entry "event" to the UUID.
-func eventID(m *message.Message) string { return cmp.Or(m.Metadata["event"], m.UUID) }
-
-// idFromHeader is a middleware that sets the UUID to eventID. That changes the message's ID, unless MessageID is eventID.
-var idFromHeader = before(func(m *message.Message) error {
-	m.UUID = eventID(m)
-	return nil
-})
-
-// qualifiedID is a MessageID function that tells apart messages with one UUID and different payloads.
-func qualifiedID(m *message.Message) string { return string(m.Payload) + "/" + m.UUID }
-
-// qualifyID is a middleware that changes every message's ID.
-var qualifyID = before(func(m *message.Message) error {
-	m.UUID = qualifiedID(m)
-	return nil
-})
 
 // splitInMiddleware calls the handler for each part of a message, and continues after a failure.
 func splitInMiddleware(next message.HandlerFunc) message.HandlerFunc {
@@ -38,20 +21,6 @@ func splitInMiddleware(next message.HandlerFunc) message.HandlerFunc {
 		}
 		return nil, errors.Join(failures...)
 	}
-}
-
-// replayWithMessageID replaces the routers with one that has the function id and no middlewares. It then replays
-// the dead messages, and waits for them.
-func (a *app) replayWithMessageID(id func(*message.Message) string) *broker {
-	a.t.Helper()
-	a.stop()
-
-	a.sub.MessageID = id
-	b := a.start()
-	a.replay()
-	a.drain()
-
-	return b
 }
 
 func TestB12_MiddlewareThatChangesAnIDSeesNoSuccess(t *testing.T) {

@@ -1,7 +1,8 @@
+//go:build extended
+
 package retries_test
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,28 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-// heldTopic is a dead-letter publisher whose calls return only when the test allows it.
-type heldTopic struct {
-	recorder
-	release chan struct{}
-}
-
-func (p *heldTopic) Publish(topic string, messages ...*message.Message) error {
-	defer func() { <-p.release }()
-	return p.recorder.Publish(topic, messages...)
-}
-
-// watchedQueue counts the finished calls of Behind.
-type watchedQueue struct {
-	storeapi.Inbox
-	calls atomic.Int32
-}
-
-func (s *watchedQueue) Behind(ctx context.Context, p delivery.Postponed, details delivery.Details) (kept, hasCopy bool, err error) {
-	defer s.calls.Add(1)
-	return s.Inbox.Behind(ctx, p, details)
-}
 
 // A message waits out a pause and goes to the dead-letter topic. It is requeued before its row is deleted.
 func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {

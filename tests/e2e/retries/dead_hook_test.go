@@ -1,3 +1,5 @@
+//go:build extended
+
 package retries_test
 
 import (
@@ -16,7 +18,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -24,49 +25,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-var errRefund = errors.New("the refund failed")
-
-// hook is a dead hook that records the payloads for which it has committed.
-type hook struct {
-	commits recorder
-	calls   atomic.Int32
-	down    atomic.Bool
-}
-
-func (h *hook) run(ctx context.Context, dead inbox.Dead) error {
-	h.calls.Add(1)
-	if err := uow.AfterCommit(ctx, h.commits.reserve(string(dead.Payload))); err != nil || !h.down.Load() {
-		return err
-	}
-	return errRefund
-}
-
-func (a *app) addHook() *hook {
-	h := &hook{}
-	a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
-		// Callbacks run in reverse order, so this one runs last.
-		a.openHooks.Add(1)
-		if backend.Of(a.store.UnitOfWork()).AfterEnd(ctx, func(bool) { a.openHooks.Add(-1) }) != nil {
-			a.openHooks.Add(-1)
-		}
-		return h.run(ctx, dead)
-	}
-
-	return h
-}
 
 func (a *app) failPermanently() {
 	a.handler = func(*message.Message) error { return middleware.Permanent(errDown) }
-}
-
-// hookFailures returns the number of retrying messages whose last error is that of the hook.
-func (a *app) hookFailures() int {
-	failing, err := a.store.Failing(a.t.Context(), inboxstore.DeadFilter{Error: "the dead hook failed"})
-	require.NoError(a.t, err)
-	return len(failing)
 }
 
 func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {

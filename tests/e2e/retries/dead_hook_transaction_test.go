@@ -1,3 +1,5 @@
+//go:build extended
+
 package retries_test
 
 import (
@@ -17,19 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// withTx returns a hook that passes its transaction to fn.
-func withTx(fn func(*sql.Tx) error) middleware.DeadHook {
-	return func(ctx context.Context, _ inbox.Dead) error {
-		tx, err := uow.Tx[*sql.Tx](ctx)
-		if err != nil {
-			return err
-		}
-		return fn(tx)
-	}
-}
 
 // A retry could charge an order that the hook has already refunded.
 func TestB14_HookThatCommitsLeavesTheMessageDead(t *testing.T) {

@@ -1,9 +1,10 @@
+//go:build extended
+
 package retries_test
 
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,13 +44,6 @@ func (a *app) consumeOrdered(ackDeadline time.Duration, middlewares ...message.H
 	r.AddConsumerHandler("billing", "orders", router.Configure(orderedBroker{fake.EndAtClose(b), ackDeadline}, a.sub), a.handler)
 	a.run(r)
 	return b
-}
-
-func (a *app) countRuns() *atomic.Int64 {
-	var runs atomic.Int64
-	handler := a.handler
-	a.handler = func(m *message.Message) error { runs.Add(1); return handler(m) }
-	return &runs
 }
 
 func TestB13_FailedMessageBlocksItsTopicOnEveryReplica(t *testing.T) {

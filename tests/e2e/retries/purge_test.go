@@ -1,3 +1,5 @@
+//go:build extended
+
 package retries_test
 
 import (
@@ -50,14 +52,6 @@ func (a *app) begin(ctx context.Context, id string) (outcome inbox.Outcome) {
 		return err
 	}))
 	return outcome
-}
-
-// processElsewhere inserts an inbox row for another consumer, which stores no messages.
-func (a *app) processElsewhere(id string) {
-	require.NoError(a.t, a.store.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error {
-		_, err := a.store.TryBegin(ctx, inbox.Key{Consumer: "audit", MessageID: id})
-		return err
-	}))
 }
 
 // redundantRetry returns a claimed retry of a message that a redelivery has handled since.

@@ -1,3 +1,5 @@
+//go:build extended
+
 package routertest_test
 
 import (
@@ -15,11 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
-)
-
-var (
-	transactionalMode = router.SubscriberConfig{}
-	leasedMode        = router.SubscriberConfig{Mode: router.Leased}
 )
 
 func TestRehearsalComparesEveryKindOfColumn(t *testing.T) {

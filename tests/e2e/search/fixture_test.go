@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package search_test checks the search by payload and metadata on every database: its results, and
 // the limits of each statement and console request.
 package search_test

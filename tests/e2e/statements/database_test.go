@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package statements tests which rows the SQL of the built-in dialects reads and changes. It inserts the rows
 // directly, so that every combination of states is cheap.
 package statements

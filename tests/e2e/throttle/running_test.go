@@ -1,7 +1,8 @@
+//go:build extended
+
 package throttle
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"testing"
@@ -19,15 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
-
-// holding returns a handler that runs until release is called or the test ends.
-func (s *site) holding() (handler message.NoPublishHandlerFunc, release func()) {
-	ctx, release := context.WithCancel(s.t.Context())
-	return func(msg *message.Message) error {
-		defer func() { <-ctx.Done() }()
-		return s.record(msg)
-	}, release
-}
 
 // awaitLimit waits until a later claim has reached the limit.
 func (s *site) awaitLimit(name string) {

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package upgrade tests the migration to schema version 2, and back, with processes of the last release of version 1.
 // It builds that release from the repository's history, so it needs a git clone.
 package upgrade

@@ -1,3 +1,5 @@
+//go:build extended
+
 // Package versiontwo_test tests migration 11, which converts the tables to schema version 2, and its reversal. It also
 // tests the later migrations of that version.
 package versiontwo_test

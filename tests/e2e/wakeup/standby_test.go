@@ -1,3 +1,5 @@
+//go:build extended
+
 package wakeup_test
 
 import (

@@ -1,6 +1,6 @@
 // Command run starts the servers of the tests, runs a command that finds them in its environment, and stops them.
 //
-//	go run ./tests/services/run [-only postgres,rabbitmq] [-- COMMAND ARGUMENTS...]
+//	go run ./tests/services/run [-only postgres,rabbitmq] [-times] [-cache] [-- COMMAND ARGUMENTS...]
 //
 // It exits with the command's exit code. Without a command, it prints the variables to export and runs the servers
 // until it is interrupted.
@@ -23,9 +23,10 @@ import (
 func main() {
 	only := flag.String("only", "", "servers to start, separated by commas, such as postgres,rabbitmq (default: all except moto and kafka)")
 	times := flag.Bool("times", false, "print the CPU time of each server at the end")
+	cache := flag.Bool("cache", false, "hide the addresses from go test, so that it can cache results")
 
 	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-times] [-- COMMAND ARGUMENTS...]")
+		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-times] [-cache] [-- COMMAND ARGUMENTS...]")
 		flag.PrintDefaults()
 	}
 
@@ -35,7 +36,7 @@ func main() {
 		options.Only = strings.Split(*only, ",")
 	}
 
-	code, err := run(options, flag.Args())
+	code, err := run(options, *cache, flag.Args())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = max(code, 1)
@@ -44,7 +45,7 @@ func main() {
 	os.Exit(code)
 }
 
-func run(options services.Options, arguments []string) (code int, err error) {
+func run(options services.Options, hideAddresses bool, arguments []string) (code int, err error) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	orphaned(signals)
@@ -74,12 +75,15 @@ func run(options services.Options, arguments []string) (code int, err error) {
 		return 0, nil
 	}
 
-	versions, err := servers.Versions(context.Background())
-	if err != nil {
-		return 1, err
+	variables := environment(servers)
+	if hideAddresses {
+		versions, err := servers.Versions(context.Background())
+		if err != nil {
+			return 1, err
+		}
+		variables = services.HideAddresses(variables, versions)
 	}
 
-	variables := append(environment(servers), services.VersionsVariable+"="+versions)
 	return runCommand(arguments, variables, signals)
 }
 

@@ -1,3 +1,5 @@
+//go:build extended
+
 package servicetest_test
 
 import (
@@ -110,7 +112,7 @@ func TestServerOfSomebodyElseCannotBeStopped(t *testing.T) {
 	assert.Contains(t, running.Environment(), services.ExternalVariable+"=rabbitmq")
 }
 
-// The test runner hides the addresses from the go command, so a test sees one only if package services has restored it.
+// A tier hides the addresses from the go command, so a test sees one only if package services has restored it.
 func TestAddressIsAURL(t *testing.T) {
 	require.Regexp(t, "^amqps?://", servicetest.AMQPURL(t))
 }

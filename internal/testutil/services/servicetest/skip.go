@@ -17,18 +17,18 @@ import (
 // announced holds the variables that this process has reported as unset.
 var announced sync.Map
 
-// address returns the server address in the environment variable, or skips the test.
+// address returns the server address in the environment variable, or calls [testutil.MissingServer].
 func address(t testing.TB, variable string) string {
 	t.Helper()
 
 	target := "test"
 	if variable != services.PostgresVariable && variable != services.AMQPVariable {
 		testutil.Extended(t)
-		target = "test-extended"
+		target = "test TIER=extended"
 	}
 
 	if variable == services.RedisVariable {
-		target = "test-release"
+		target = "test TIER=release"
 	}
 	if variable == services.MotoVariable {
 		target = "test-matrix"
@@ -44,7 +44,7 @@ func address(t testing.TB, variable string) string {
 		announce(fmt.Sprintf("skip\tsome tests of %s: %s\n", strings.TrimSuffix(filepath.Base(os.Args[0]), ".test"), reason))
 	}
 
-	t.Skip(reason)
+	testutil.MissingServer(t, reason)
 	return ""
 }
 

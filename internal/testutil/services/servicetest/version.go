@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
@@ -32,6 +31,6 @@ func NeedsPostgres(t testing.TB, major int, feature string) {
 	require.NoError(t, db.QueryRowContext(t.Context(), "SHOW server_version_num").Scan(&version))
 
 	if version/10000 < major {
-		t.Skipf("%s: %s needs version %d", testutil.OldPostgres, feature, major)
+		t.Skipf("Postgres is too old: %s needs version %d", feature, major)
 	}
 }

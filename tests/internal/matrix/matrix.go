@@ -6,30 +6,33 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
 // matrix runs entries one at a time, each on new servers.
 type matrix struct {
-	cache    cache
-	packages packages
-	flags    []string // for go test
+	cache     cache
+	files     []testFile
+	gotestsum string
+	flags     []string // for go test
 }
 
 // runMatrix runs the entries whose names match only. It returns an error unless all of them pass.
-func runMatrix(only string, flags []string) error {
+func runMatrix(gotestsum, only string, flags []string) error {
 	selected, err := selectEntries(only)
 	if err != nil {
 		return err
 	}
 
-	m := matrix{flags: flags}
+	m := matrix{gotestsum: gotestsum, flags: flags}
 	if m.cache, err = openCache(); err != nil {
 		return err
 	}
@@ -38,7 +41,7 @@ func runMatrix(only string, flags []string) error {
 		return err
 	}
 
-	if m.packages, err = (plan{}).list("."); err != nil {
+	if m.files, err = readTestFiles(os.DirFS(".")); err != nil {
 		return err
 	}
 
@@ -90,8 +93,7 @@ func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(c
 
 // run starts the entry's servers, runs its tests, and returns the versions that the servers reported.
 func (m matrix) run(ctx context.Context, e entry) (versions []string, err error) {
-	m.packages = e.resolve(m.packages)
-	flags, paths, err := e.tests(m.packages.files)
+	flags, paths, err := e.tests(m.files)
 	if err != nil {
 		return nil, err
 	}
@@ -114,12 +116,31 @@ func (m matrix) run(ctx context.Context, e entry) (versions []string, err error)
 		}
 	}
 
-	v := verdict{out: os.Stdout, allowDeferred: e.short, noRerun: e.tagged, run: m.packages.goTest}
-	if !v.of(slices.Concat(m.flags, flags), paths) {
-		return versions, errors.New("the tests did not pass")
+	if err := m.command(e, slices.Concat(flags, paths)).Run(); err != nil {
+		return versions, fmt.Errorf("the tests did not pass: %w", err)
 	}
 
 	return versions, nil
+}
+
+// command returns the command that runs an entry's tests. args are the entry's flags and packages for go test.
+func (m matrix) command(e entry, args []string) *exec.Cmd {
+	options := []string{"--"}
+	if e.short { // the summary would list every test of the extended tier
+		options = []string{"--hide-summary", "skipped", "--"}
+	}
+
+	cmd := exec.Command(m.gotestsum, slices.Concat(options, m.flags, args)...)
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	cmd.Env = append(os.Environ(), testutil.RequireServersVariable+"=1")
+
+	if e.ownModule {
+		cmd.Dir = e.dirs[0]
+		cmd.Env = append(cmd.Env, "GOWORK=off")
+	}
+
+	return cmd
 }
 
 // start installs and starts the releases. It puts their addresses and binaries in this process's environment, for the tests to inherit.

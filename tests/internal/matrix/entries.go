@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -64,7 +63,7 @@ type entry struct {
 	overlap bool
 	// realKafka omits the tests whose function calls kafkatest.NewFake, but not kafkatest.New.
 	realKafka bool
-	// ownModule means that each of dirs is a module outside the workspace.
+	// ownModule means that the entry's only directory is a module outside the workspace.
 	ownModule bool
 }
 
@@ -93,20 +92,8 @@ var entries = []entry{
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
 }
 
-// resolve returns the packages with the entry's build settings.
-func (e entry) resolve(p packages) packages {
-	p.builds = maps.Clone(p.builds)
-	if e.ownModule {
-		for _, dir := range e.dirs {
-			p.builds[library+"/"+dir] = build{module: dir}
-		}
-	}
-
-	return p
-}
-
 // withoutServer matches the subtests that use no database server.
-const withoutServer = `/^(sqlite|memory)`
+const withoutServer = `/^(sqlite|fake_clock)`
 
 func postgresSuites(version string) entry {
 	return entry{
@@ -230,9 +217,12 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 		flags = append(flags, "-run=^("+strings.Join(names, "|")+")$")
 	}
 
+	tags := "stress,extended,release"
 	if e.tagged {
-		flags = append(flags, "-tags=stress,matrix") // the last -tags flag wins
+		tags += ",matrix"
 	}
+	flags = append(flags, "-tags="+tags)
+
 	if e.tagged && !e.overlap {
 		flags = append(flags, "-p=1")
 	}

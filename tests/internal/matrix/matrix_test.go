@@ -1,3 +1,5 @@
+//go:build extended
+
 package main
 
 import (
@@ -45,22 +47,23 @@ func TestOnlySelectsEntries(t *testing.T) {
 }
 
 func TestProvidersEntryRunsOutsideTheWorkspace(t *testing.T) {
-	all, err := plan{}.list("../../..")
-	require.NoError(t, err)
-	assert.NotContains(t, all.paths, library+"/tests/providers", "no tier may compile the SDKs")
-
 	selected, err := selectEntries("providers")
 	require.NoError(t, err)
-	e := selected[0]
-	found := e.resolve(all)
-	flags, paths, err := e.tests(found.files)
-	require.NoError(t, err)
-	commands := found.commands(flags, paths)
 
-	require.Len(t, commands, 1)
-	for _, cmd := range commands {
-		assert.Equal(t, "../../../tests/providers", cmd.Dir)
-		assert.Contains(t, cmd.Environ(), "GOWORK=off")
+	cmd := matrix{}.command(selected[0], nil)
+
+	assert.Equal(t, "tests/providers", cmd.Dir)
+	assert.Contains(t, cmd.Env, "GOWORK=off")
+}
+
+// go test would ignore a renamed test, and the matrix runs too rarely to notice a moved package.
+func TestEveryEntryFindsItsTests(t *testing.T) {
+	files, err := readTestFiles(os.DirFS("../../.."))
+	require.NoError(t, err)
+
+	for _, e := range entries {
+		_, _, err := e.tests(files)
+		assert.NoError(t, err, e.name)
 	}
 }
 
@@ -81,35 +84,32 @@ func TestFailedEntryDoesNotStopTheMatrix(t *testing.T) {
 	assert.Regexp(t, `\na +- +FAIL +\d+s\nb +MySQL 8\.4\.2 +ok +\d+s\nc +- +not run +-\n$`, out.String())
 }
 
-func TestTaggedTestsRunOnlyInTheMatrix(t *testing.T) {
-	root := t.TempDir()
+func TestOnlyTaggedEntriesRunTaggedFiles(t *testing.T) {
 	file := func(constraint, test string) *fstest.MapFile {
 		return &fstest.MapFile{Data: []byte(constraint + "\n\npackage p\n\nfunc TestMain(m *testing.M) {}\nfunc " + test + "(t *testing.T) {}\n")}
 	}
-	require.NoError(t, os.CopyFS(root, fstest.MapFS{
+	files, err := readTestFiles(fstest.MapFS{
 		"tests/e2e/brokers/quick_test.go": file("//go:build !matrix", "TestQuick"),
 		"tests/e2e/brokers/long_test.go":  file("//go:build matrix", "TestLong"),
 		"unlisted/long_test.go":           file("//go:build unix && matrix", "TestUnlisted"),
-	}))
-	found, err := preRelease.list(root)
+	})
 	require.NoError(t, err)
-	assert.Equal(t, []string{library + "/tests/e2e/brokers"}, found.paths)
 
 	brokers := []string{"tests/e2e/brokers"}
-	flags, _, err := entry{tagged: true, dirs: brokers}.tests(found.files)
+	flags, _, err := entry{tagged: true, dirs: brokers}.tests(files)
 	require.NoError(t, err)
-	assert.Equal(t, []string{"-tags=stress,matrix", "-p=1", "-skip="}, flags)
+	assert.Equal(t, []string{"-tags=stress,extended,release,matrix", "-p=1", "-skip="}, flags)
 
-	flags, _, err = entry{dirs: brokers, files: "quick|long"}.tests(found.files)
+	flags, _, err = entry{dirs: brokers, files: "quick|long"}.tests(files)
 	require.NoError(t, err)
-	assert.Equal(t, []string{"-run=^(TestQuick)$", "-skip="}, flags)
+	assert.Equal(t, []string{"-run=^(TestQuick)$", "-tags=stress,extended,release", "-skip="}, flags)
 
-	flags, paths, err := entry{tagged: true}.tests(found.files)
+	flags, paths, err := entry{tagged: true}.tests(files)
 	require.NoError(t, err)
 	assert.Contains(t, flags, "-run=^(TestUnlisted)$")
 	assert.Equal(t, []string{library + "/unlisted"}, paths)
 
-	_, _, err = entry{tagged: true, dirs: []string{"moved"}}.tests(found.files)
+	_, _, err = entry{tagged: true, dirs: []string{"moved"}}.tests(files)
 	assert.EqualError(t, err, "moved has no tests for this entry")
 }
 

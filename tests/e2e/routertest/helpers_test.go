@@ -1,0 +1,10 @@
+package routertest_test
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+var (
+	transactionalMode = router.SubscriberConfig{}
+	leasedMode        = router.SubscriberConfig{Mode: router.Leased}
+)
