@@ -19,8 +19,11 @@ func TestVersionsPageListsTheEntries(t *testing.T) {
 	page, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 
+	_, section, found := strings.Cut(string(page), "### In the matrix\n")
+	require.True(t, found)
+
 	var documented, declared []string
-	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| (.+?) \\|").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| (.+?) \\|").FindAllStringSubmatch(section, -1) {
 		documented = append(documented, row[1]+": "+row[2])
 	}
 
