@@ -30,6 +30,11 @@ func comparedKey(consumer string, e outboxstore.Envelope) inbox.Key {
 	return key
 }
 
+// asLater returns e as it is compared with the consumer's earlier messages.
+func asLater(consumer string, e outboxstore.Envelope) knownid.Later {
+	return knownid.Later{Key: comparedKey(consumer, e), Message: e.Message, Rules: backend.Of(e)}
+}
+
 // withMatch returns r, the result of a message that was not stored, with the outcome of its comparison.
 func withMatch(r outboxstore.Result, match knownid.Match) outboxstore.Result {
 	r.Conflict = match.FailsCall()

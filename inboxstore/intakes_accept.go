@@ -385,7 +385,7 @@ func (q intakeQueue) finishSkipped(ctx context.Context, m *intakeMessage, r outb
 		skip.First.Conflict = !q.isDuplicateInIntake(original, from)
 	case q.isOtherStep(m.envelope.Message, original, from, match.Earlier.Key):
 		skip.First.Conflict = true
-		letter = q.asOtherStep(letter, match.Later, m.envelope.Message)
+		letter = q.asOtherStep(letter, match.Later.Key, m.envelope.Message)
 	}
 
 	if skip.First.Conflict {

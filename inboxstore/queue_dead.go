@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
@@ -107,10 +109,10 @@ func (s *sqlQueue) resolveDead(
 	// A result has the ID of the envelope's original, so the envelopes that repeat another one follow it.
 	for i, r := range results {
 		id := r.Envelope.Message.UUID
-		key := comparedKey(consumer, envelopes[i])
+		later := asLater(consumer, envelopes[i])
 
 		if _, resolved := dead[id]; !resolved && slices.Contains(ids, id) {
-			found, err := s.freeUnlessCompensated(ctx, key)
+			found, err := s.freeUnlessCompensated(ctx, later)
 			if err != nil {
 				return err
 			}
@@ -119,7 +121,7 @@ func (s *sqlQueue) resolveDead(
 		}
 
 		if found := dead[id]; found.compensated != nil {
-			results[i] = compensatedResult(ctx, found.compensated, envelopes[i], found.first.Repeat(key))
+			results[i] = compensatedResult(ctx, found.compensated, envelopes[i], found.first.Repeat(later))
 			continue
 		}
 
@@ -162,9 +164,11 @@ func (s *sqlQueue) resolveDead(
 	return nil
 }
 
-// freeUnlessCompensated deletes the new inbox row of key, whose ID has a dead letter. Unless that message is
-// compensated, it also deletes the dead letter if key duplicates it, and otherwise moves it to its "reused-" ID.
-func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (deadID, error) {
+// freeUnlessCompensated deletes the new inbox row of later, whose ID has a dead letter. Unless that message is
+// compensated, it also deletes the dead letter if later duplicates it, and otherwise moves it to its "reused-" ID.
+func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, later knownid.Later) (deadID, error) {
+	key := later.Key
+
 	var noClaim *rowClaim
 	compensated, err := s.dedup.readCompensated(ctx, inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}, noClaim)
 	if err != nil {
@@ -172,7 +176,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 	}
 	if compensated != nil {
 		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
-		return deadID{compensated: compensated, first: compareWithCompensated(compensated, key)}, err
+		return deadID{compensated: compensated, first: compareWithCompensated(compensated, later)}, err
 	}
 
 	row, err := s.lockDead(ctx, key)
@@ -182,7 +186,8 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, key inbox.Key) (de
 
 	var match knownid.Match
 	if row != nil {
-		match = knownid.Compare(knownid.Earlier{Key: row.asCopy().KeyWithDigest(), Dead: true}, key)
+		dead := row.asCopy()
+		match = knownid.Compare(knownid.Earlier{Key: dead.KeyWithDigest(), Message: dead.Message, Dead: true}, later)
 	}
 	if match.Verdict == knownid.BesideDead {
 		if err := s.moveDeadToReusedID(ctx, row.seq); err != nil {
@@ -227,9 +232,10 @@ func (s *sqlQueue) deleteAccepted(ctx context.Context, consumer, id string) erro
 	return err
 }
 
-// compareWithCompensated judges key by a compensated message. Unlike another dead message, it keeps its ID.
-func compareWithCompensated(dead *ident.Compensated, key inbox.Key) knownid.Match {
-	return knownid.Compare(knownid.Earlier{Key: dead.Key}, key)
+// compareWithCompensated judges later by a compensated message. Unlike another dead message, it keeps its ID.
+func compareWithCompensated(dead *ident.Compensated, later knownid.Later) knownid.Match {
+	stored := message.NewMessage(dead.Key.MessageID, dead.Payload)
+	return knownid.Compare(knownid.Earlier{Key: dead.Key, Message: stored}, later)
 }
 
 // compensatedResult returns the Accept result for an envelope that has the ID or idempotency key of a compensated

@@ -17,9 +17,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/queueapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // This file performs one delivery of a stored message. The engine of package queue claims the row, and calls Deliver.
@@ -263,7 +263,7 @@ func (d *deliverer) registerDelivery(
 	row *queue.Row,
 	origin rowformat.Origin,
 ) (*rowClaim, *delivery.Delivery) {
-	envelope := outboxstore.Envelope(row.Envelope)
+	envelope := queueapi.EnvelopeOfRow(row.Envelope)
 	key := inbox.Key{
 		Consumer:       d.consumer,
 		MessageID:      envelope.Message.UUID,

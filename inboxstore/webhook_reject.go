@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/jsonedit"
 )
 
@@ -83,9 +82,6 @@ func (h *webhook) missingID(r *http.Request, body []byte, idErr error) *rejectio
 	switch {
 	case errors.Is(idErr, errCloudEventBatch): // the library's own error, so its text is safe
 		rejected.reason = errCloudEventBatch.Error()
-
-	case errors.Is(idErr, storeapi.ErrBodyDoesNotFit):
-		rejected.reason = storeapi.ErrBodyDoesNotFit.Error()
 
 	case errors.As(idErr, &syntax) && !json.Valid(body):
 		rejected.response = "the body is invalid JSON: " + syntax.Error()

@@ -31,15 +31,12 @@ func (e *Envelope) digest() int64 {
 	return knownid.Digest(e.Message.UUID, e.Message.Payload, e.Message.Metadata)
 }
 
-// comparedKey returns the values by which e is compared with other messages.
-func (e *Envelope) comparedKey() inbox.Key {
-	return inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, Digest: e.digest()}
-}
-
-// laterKey returns the compared key of envelope i. It omits an inherited tenant, because handlers of different tenants
-// can send the same message.
-func (b *appendBatch) laterKey(i int) inbox.Key {
-	return b.given[i].comparedKey()
+// later returns envelope i as it is compared with other messages. It omits an inherited tenant, because handlers of
+// different tenants can send the same message.
+func (b *appendBatch) later(i int) knownid.Later {
+	e := &b.given[i]
+	key := inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, Digest: e.digest()}
+	return knownid.Later{Key: key, Message: e.Message, Rules: backend.Of(e)}
 }
 
 // recordKnown sets the result of envelope i, which has the ID or idempotency key of row.
@@ -51,11 +48,12 @@ func (b *appendBatch) recordKnown(i int, row knownRow) {
 			IdempotencyKey: row.envelope.IdempotencyKey,
 			Digest:         row.digest,
 		},
+		Message:  row.envelope.Message,
 		Canceled: row.canceled,
 		Erased:   row.erased,
 	}
 
-	b.recordMatch(i, Result{Envelope: row.envelope, Seq: row.seq}, knownid.Compare(earlier, b.laterKey(i)))
+	b.recordMatch(i, Result{Envelope: row.envelope, Seq: row.seq}, knownid.Compare(earlier, b.later(i)))
 }
 
 // recordMatch sets the result of envelope i. original has the envelope and the sequence number of the earlier message.
@@ -84,7 +82,7 @@ func (b *appendBatch) resolveRepeats() {
 			continue
 		}
 
-		b.recordMatch(i, original, backend.Of(original).Repeat(b.laterKey(i)))
+		b.recordMatch(i, original, backend.Of(original).Repeat(b.later(i)))
 	}
 }
 

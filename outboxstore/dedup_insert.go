@@ -325,7 +325,7 @@ func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n 
 
 		row.seq = columns.Seq
 		envelope, _ := d.queue.Decode(&columns) // a decoding error is reported when the row is published
-		row.envelope = Envelope(envelope)
+		row.envelope = envelopeOfRow(envelope)
 
 		// The outbox stores no digest, and neither did earlier releases of the inbox.
 		hasFirstContent := row.seq != 0 && !row.erased && !edited
@@ -344,7 +344,8 @@ func (d *sqlDedup) compareWithEditOriginals(ctx context.Context, b *appendBatch,
 	var wanted []wireDedupKeys
 	for _, i := range slots {
 		if b.mayRepeatEditOriginal(i) {
-			wanted = append(wanted, wireDedupKeys{N: i, Topic: b.editOriginalTopic(i), ID: b.envelopes[i].Message.UUID})
+			storedID := b.results[i].Envelope.Message.UUID
+			wanted = append(wanted, wireDedupKeys{N: i, Topic: b.editOriginalTopic(i), ID: storedID})
 		}
 	}
 	if len(wanted) == 0 {

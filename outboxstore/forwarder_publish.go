@@ -29,7 +29,7 @@ const (
 // outgoingMessage builds the message to pass to the publisher. It returns a new copy on each call, because publishers
 // may modify the message. The message's context is ctx plus the envelope, for [FromMessage].
 func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
-	m := queue.Envelope(e).NewMessage()
+	m := e.asRow().NewMessage()
 	m.SetContext(ctx)
 
 	if isDerivedOrderingKey(e.OrderingKey) {
@@ -75,7 +75,7 @@ func (f *Forwarder) publish(ctx context.Context, row *queue.Row) error {
 	callCtx, span := f.startSpan(callCtx, row)
 	defer span.Finish()
 
-	publishErr := f.publisher.Publish(row.Envelope.Topic, outgoingMessage(callCtx, Envelope(row.Envelope)))
+	publishErr := f.publisher.Publish(row.Envelope.Topic, outgoingMessage(callCtx, envelopeOfRow(row.Envelope)))
 	err := f.applyClassifier(ctx, row, publishErr)
 	setSpanOutcome(&span, err)
 
@@ -127,7 +127,7 @@ func (f *Forwarder) publishEach(ctx context.Context, rows []*queue.Row) []error 
 	for i, row := range rows {
 		spanCtx, span := f.startSpan(callCtx, row)
 		spans[i] = span
-		messages[i] = outgoingMessage(spanCtx, Envelope(row.Envelope))
+		messages[i] = outgoingMessage(spanCtx, envelopeOfRow(row.Envelope))
 	}
 	defer func() {
 		for i := range spans {

@@ -210,7 +210,7 @@ func (o *sqlOperator) scanRow(scan sqlrun.Scan) (Row, error) {
 	row.FinishedAt = finished.UTC()
 
 	envelope, fault := o.queue.Decode(&columns)
-	row.Envelope = Envelope(envelope)
+	row.Envelope = envelopeOfRow(envelope)
 	row.Fault = fault
 
 	row.State = State(state)

@@ -2,6 +2,7 @@ package outboxstore
 
 import (
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 )
 
@@ -13,6 +14,8 @@ type packageHandle = backend.Handle[packageAPI]
 type packageAPI struct{}
 
 func (packageAPI) Unwrap(s Source) *Store { return s.unwrapped() }
+
+func (packageAPI) EnvelopeOfRow(row queue.Envelope) Envelope { return envelopeOfRow(row) }
 
 func (packageAPI) CheckEnvelopes(s Source, envelopes []Envelope) error {
 	return s.unwrapped().checkEnvelopes(envelopes...)

@@ -38,7 +38,7 @@ func (s engineSource) Claim(ctx context.Context, r queue.ClaimRequest) ([]*queue
 		c := &claimed[i]
 		rows[i] = &queue.Row{
 			Lease:        c.Lease,
-			Envelope:     queue.Envelope(c.Envelope),
+			Envelope:     c.Envelope.asRow(),
 			Until:        c.Until,
 			Bytes:        c.bytes(),
 			Fault:        c.Fault,

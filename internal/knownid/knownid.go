@@ -4,7 +4,11 @@
 // The part same_message of each dialect repeats the rule for the statements that hide or purge a failed row.
 package knownid
 
-import "github.com/watermill-inbox/watermill-inbox/inbox"
+import (
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
 
 // Verdict says how a message relates to an earlier one.
 type Verdict int
@@ -24,14 +28,16 @@ const (
 type Earlier struct {
 	// Key has a Digest of 0 if the content is unknown. The caller computes a missing digest if it has the unedited payload.
 	Key inbox.Key
+	// Message has the stored payload, if there is one. Only [Compare] reads it.
+	Message *message.Message
 	// Dead is set for a dead inbox message, unless its dead hook has committed.
 	Dead bool
 	// Canceled and Erased are both set for a message that an erasure has canceled.
 	Canceled, Erased bool
 }
 
-// Judge compares a message with an earlier one of the same consumer or topic. An inherited tenant is not compared, so
-// the caller omits it from later.
+// Judge compares a message with an earlier one of the same consumer or topic. An inherited tenant is compared only
+// for a job, so the caller otherwise omits it from later.
 //
 // If one earlier message has the idempotency key and another has the ID, pass the former.
 func Judge(earlier Earlier, later inbox.Key) Verdict {
@@ -51,16 +57,6 @@ func Judge(earlier Earlier, later inbox.Key) Verdict {
 	}
 
 	return Conflict
-}
-
-// JudgeCall is [Judge] for a call of the application, such as Append or Accept. The duplicate of a canceled message
-// would never run, so its caller must get an error.
-func JudgeCall(earlier Earlier, later inbox.Key) Verdict {
-	verdict := Judge(earlier, later)
-	if verdict == Duplicate && earlier.Canceled {
-		return Conflict
-	}
-	return verdict
 }
 
 func hasSameKey(a, b inbox.Key) bool {

@@ -67,15 +67,6 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestCanceledMessageConflictsWithEveryCall(t *testing.T) {
-	key := inbox.Key{MessageID: "17", Digest: 1}
-	canceled := knownid.Earlier{Key: key, Canceled: true}
-
-	require.Equal(t, knownid.Conflict, knownid.JudgeCall(canceled, key))
-	require.Equal(t, knownid.Unrelated, knownid.JudgeCall(canceled, inbox.Key{MessageID: "18", Digest: 1}))
-	require.Equal(t, knownid.Duplicate, knownid.JudgeCall(knownid.Earlier{Key: key}, key))
-}
-
 func TestDigest(t *testing.T) {
 	name := func(value string) map[string]string { return map[string]string{"name": value} }
 	placed := knownid.Digest("17", []byte("{}"), name("OrderPlaced"))

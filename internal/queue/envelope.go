@@ -8,8 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Envelope is a stored message. It has the fields of outboxstore.Envelope, which documents them, so each type can be
-// converted to the other.
+// Envelope is a stored message. It has the fields of outboxstore.Envelope, which documents them.
 type Envelope struct {
 	Topic                  string
 	Message                *message.Message

@@ -8,6 +8,7 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -19,6 +20,9 @@ var api = backend.Of(new(outboxstore.Store))
 func CheckEnvelopes(outbox outboxstore.Source, envelopes ...outboxstore.Envelope) error {
 	return api.CheckEnvelopes(outbox, envelopes)
 }
+
+// EnvelopeOfRow returns a stored message in the form that applications see.
+func EnvelopeOfRow(row queue.Envelope) outboxstore.Envelope { return api.EnvelopeOfRow(row) }
 
 // Unwrap returns the store that outbox is or embeds.
 func Unwrap(outbox outboxstore.Source) *outboxstore.Store { return api.Unwrap(outbox) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -11,13 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/roundtrip"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Job sends and cancels the jobs of one handler. It is safe for concurrent use.
+// Job sends, moves and cancels the jobs of one handler. It is safe for concurrent use.
 type Job[T any] struct {
 	// Handler is the job's handler in the router. Use it to add middlewares, such as Watermill's Timeout.
 	Handler *message.Handler
@@ -34,11 +37,6 @@ type Job[T any] struct {
 type inboxPublisher interface {
 	PublishEnvelope(e inboxstore.Envelope) error
 	CheckEnvelope(e inboxstore.Envelope) error
-}
-
-// canceler is implemented by both inbox stores.
-type canceler interface {
-	Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error)
 }
 
 // Add adds a handler to r, and returns the Job that sends to it. The payload is decoded as [Handler] describes. An
@@ -60,9 +58,8 @@ func Add[T any](r *router.Router, name string, handle func(context.Context, T) e
 		job.publisher = publisher
 		subscriber, err = cfg.newSubscriber(routerConfig, job.consumer)
 	}
-	if err == nil {
-		var payload T
-		err = checkFields(payload)
+	if err == nil && roundtrip.HidesAllFields[T]() {
+		err = fmt.Errorf("the payload's type %T has no exported field, so its JSON is empty; export its fields", *new(T))
 	}
 	if err != nil {
 		job.err = fmt.Errorf("jobs: job %q: %w", name, err)
@@ -98,7 +95,7 @@ func (j *Job[T]) check() error {
 }
 
 // Consumer returns the name under which the jobs are stored, including the prefix of router.Config.Service. Pass it to
-// the store's methods, such as [inboxstore.Store.Reschedule]. It returns "" if j is nil.
+// the store's methods, such as [inboxstore.Store.Find]. It returns "" if j is nil.
 func (j *Job[T]) Consumer() string {
 	if j == nil {
 		return ""
@@ -110,9 +107,12 @@ func (j *Job[T]) Consumer() string {
 // its jobs are stored with its success, as by middleware.OnComplete, even after uow.Detach. Any other context without a
 // transaction gets uow.ErrNoTransaction. A handler that has not passed its context then fails too.
 //
-// Send skips a duplicate: a job with a known ID and the same payload, or with a known tenant and idempotency key. It
-// returns outboxstore.ErrConflict if a job with another payload or a canceled job has the ID. It also does so if one
-// transaction or handler run repeats an ID with other options.
+// Send returns an error if the handler would not receive the value of payload; see docs/jobs.md#payloads.
+//
+// Send skips a duplicate: a job with a known ID and an equal payload, or with a known tenant and idempotency key. It
+// never moves that job; see [Job.Reschedule]. It returns outboxstore.ErrConflict if the ID belongs to a canceled job, or
+// to one with another payload or tenant. It also does so if one transaction or handler run repeats an ID with other
+// options.
 //
 // In a leased handler, Send rejects an invalid job immediately. A conflict shows only after the handler has returned,
 // and then fails its delivery. To handle that error instead, call Send inside middleware.OnComplete.
@@ -121,11 +121,17 @@ func (j *Job[T]) Send(ctx context.Context, payload T, opts Options) error {
 		return err
 	}
 
-	encoded, err := opts.newEnvelope(ctx, payload)
+	body, err := encode(payload, roundtrip.Check[T])
 	if err != nil {
 		return err
 	}
-	e := inboxstore.Envelope{Consumer: j.consumer, Envelope: encoded}
+	e := inboxstore.Envelope{Consumer: j.consumer, Envelope: opts.newEnvelope(ctx, body, payloadType[T]{})}
+
+	// The inbox would add this tenant too, but compares only one that the envelope has. Another tenant's job with the
+	// same ID and payload would then count as this one.
+	if e.Tenant == "" && e.IdempotencyKey == "" {
+		e.Tenant = delivery.InheritedTenant(ctx, e.Message)
+	}
 
 	if j.awaitsCompletion(ctx) {
 		return j.sendOnComplete(ctx, e)
@@ -145,14 +151,35 @@ func (j *Job[T]) Send(ctx context.Context, payload T, opts Options) error {
 // A leased handler can call Cancel inside middleware.OnComplete, so that the cancellation commits with its success. It
 // must do that for a job that it has sent itself, which is not stored before then. Cancel returns an error otherwise.
 func (j *Job[T]) Cancel(ctx context.Context, id string) (inbox.ChangeResult, error) {
-	if err := j.check(); err != nil {
+	store, err := j.storeToChange(ctx, "Cancel", id)
+	if err != nil {
 		return inbox.ChangeResult{}, err
 	}
-	if err := j.rejectUnstored(ctx, id); err != nil {
+	return store.Cancel(ctx, j.consumer, id)
+}
+
+// Reschedule sets the due time of the job with the given ID, unless it has started or is canceled. The result reports
+// whether it was in time. The rules of [Job.Cancel] apply; see also [inboxstore.Store.Reschedule].
+//
+// [Job.Send] never moves a job, because the call may be a late retry. To create or move one, call Send and then
+// Reschedule.
+func (j *Job[T]) Reschedule(ctx context.Context, id string, due time.Time) (inbox.ChangeResult, error) {
+	store, err := j.storeToChange(ctx, "Reschedule", id)
+	if err != nil {
 		return inbox.ChangeResult{}, err
+	}
+	return store.Reschedule(ctx, j.consumer, id, due)
+}
+
+// storeToChange returns the store on which the named method changes the job id.
+func (j *Job[T]) storeToChange(ctx context.Context, method, id string) (*inboxstore.Store, error) {
+	if err := j.check(); err != nil {
+		return nil, err
+	}
+	if err := j.rejectUnstored(ctx, method, id); err != nil {
+		return nil, err
 	}
 
-	// Cancel is not a method of router.Inbox, so the application's wrapper may lack it.
-	store := storeapi.InboxOf(j.store).Unwrapped().(canceler)
-	return store.Cancel(ctx, j.consumer, id)
+	// The method is not part of router.Inbox, so the application's wrapper may lack it.
+	return storeapi.InboxOf(j.store).Unwrapped().(*inboxstore.Store), nil
 }

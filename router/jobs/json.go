@@ -10,8 +10,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/roundtrip"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -25,6 +27,9 @@ type Options struct {
 	ID string
 	// Tenant and IdempotencyKey are optional. Messages of one tenant with the same key are duplicates, even if their
 	// IDs or payloads differ. If both are empty, a message that a handler sends inherits the handler's tenant.
+	//
+	// All tenants share a key without a Tenant. If a tenant's handler sends such a key, and an earlier message with it
+	// has another payload, the call returns outboxstore.ErrConflict.
 	Tenant, IdempotencyKey string
 	// OrderingKey makes the message wait for earlier messages with the same key. By default, messages are unordered.
 	OrderingKey string
@@ -34,19 +39,30 @@ type Options struct {
 	Metadata message.Metadata
 }
 
-// newEnvelope returns an envelope without a topic, whose message has ctx and the JSON of payload.
-func (o Options) newEnvelope(ctx context.Context, payload any) (outboxstore.Envelope, error) {
+// payloadType is the [knownid.PayloadType] of a Job[T].
+type payloadType[T any] struct{}
+
+func (payloadType[T]) DecodeToSameValue(a, b []byte) bool {
+	return roundtrip.DecodeToSameValue[T](a, b)
+}
+
+// encode returns the JSON of payload, unless check finds that it has lost data.
+func encode[T any](payload T, check func(payload T, body []byte) error) ([]byte, error) {
 	body, err := json.Marshal(payload)
 	if err != nil {
-		return outboxstore.Envelope{}, fmt.Errorf("jobs: encode the payload: %w", err)
+		return nil, fmt.Errorf("jobs: encode the payload: %w", err)
 	}
 
-	if string(body) == "{}" { // any other result has stored a field
-		if err := checkFields(payload); err != nil {
-			return outboxstore.Envelope{}, fmt.Errorf("jobs: %w", err)
-		}
+	if err := check(payload, body); err != nil {
+		return nil, fmt.Errorf("jobs: %w", err)
 	}
 
+	return body, nil
+}
+
+// newEnvelope returns an envelope without a topic, whose message has ctx and body. decodedAs is nil for an event, whose
+// receivers have types of their own.
+func (o Options) newEnvelope(ctx context.Context, body []byte, decodedAs knownid.PayloadType) outboxstore.Envelope {
 	id := o.ID
 	if id == "" {
 		id = watermill.NewULID()
@@ -54,15 +70,14 @@ func (o Options) newEnvelope(ctx context.Context, payload any) (outboxstore.Enve
 
 	e := outboxstore.Envelope{Message: message.NewMessageWithContext(ctx, id, body), ContentType: "application/json"}
 	o.applyTo(&e)
-	return e, nil
-}
 
-// checkFields returns an error if JSON would silently drop all of payload's data.
-func checkFields(payload any) error {
-	if introspect.HidesAllFieldsFromJSON(payload) {
-		return fmt.Errorf("the payload's type %T has no exported field, so its JSON is empty; export its fields", payload)
-	}
-	return nil
+	hasKeyWithoutTenant := o.IdempotencyKey != "" && o.Tenant == ""
+	backend.Set(&e, knownid.Rules{
+		Type:      decodedAs,
+		SharedKey: hasKeyWithoutTenant && delivery.InheritedTenant(ctx, e.Message) != "",
+	})
+
+	return e
 }
 
 // applyTo copies all options except ID to e.
@@ -76,12 +91,15 @@ func (o Options) applyTo(e *outboxstore.Envelope) {
 
 // Publish encodes event as JSON, and publishes it to topic with ctx. The rules of [outboxstore.Store.Publisher] apply,
 // so the event commits with the transaction or the leased handler of ctx.
+//
+// Publish returns an error if the JSON lacks some of the event's data, such as a struct with only unexported fields.
 func Publish(ctx context.Context, outbox *outboxstore.Store, topic string, event any, opts Options) error {
-	e, err := opts.newEnvelope(ctx, event)
+	body, err := encode(event, roundtrip.CheckEncoding)
 	if err != nil {
 		return err
 	}
 
+	e := opts.newEnvelope(ctx, body, nil)
 	outboxstore.SetDetails(e.Message, e)
 	return outbox.Publisher().Publish(topic, e.Message)
 }

@@ -50,8 +50,8 @@ func (j *Job[T]) sendOnComplete(ctx context.Context, e inboxstore.Envelope) erro
 }
 
 // rejectUnstored returns an error if the running leased handler of ctx has sent the job id. The store would not find
-// that job, and it would run in spite of the cancellation.
-func (j *Job[T]) rejectUnstored(ctx context.Context, id string) error {
+// that job, so the named method would not change it.
+func (j *Job[T]) rejectUnstored(ctx context.Context, method, id string) error {
 	if delivery.HandlingIn(ctx).Mode != delivery.InLease {
 		return nil
 	}
@@ -62,8 +62,8 @@ func (j *Job[T]) rejectUnstored(ctx context.Context, id string) error {
 	}
 
 	delivery.FromContext(ctx).RecordRefusal()
-	return fmt.Errorf("jobs: cancel %q of %q: this leased handler has sent the job, which is not stored until the handler succeeds; call Cancel inside middleware.OnComplete",
-		id, j.consumer)
+	return fmt.Errorf("jobs: job %q of %q: this leased handler has sent the job, which is not stored until the handler succeeds; call %s inside middleware.OnComplete",
+		id, j.consumer, method)
 }
 
 var hashSeed = maphash.MakeSeed()

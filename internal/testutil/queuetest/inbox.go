@@ -62,7 +62,7 @@ func (q *InboxQueue) Claim(ctx context.Context, r outboxstore.ClaimRequest) (cla
 	for _, row := range rows {
 		claimed = append(claimed, outboxstore.Claimed{
 			Lease:      row.Lease,
-			Envelope:   outboxstore.Envelope(row.Envelope),
+			Envelope:   queueapi.EnvelopeOfRow(row.Envelope),
 			Attempt:    row.Attempt,
 			Rejections: row.Rejections,
 			Until:      row.Until,

@@ -100,7 +100,19 @@ func TestA22_B1_PayloadWithoutExportedFieldsIsRejected(t *testing.T) {
 
 	require.ErrorContains(t, startupError(t, r), want)
 	require.ErrorContains(t, send(s, job, hidden{id: "a"}, jobs.Options{}), want)
-	require.ErrorContains(t, jobs.Publish(t.Context(), s.outbox, "shipped", hidden{id: "a"}, jobs.Options{}), want)
+}
+
+func TestB1_C1_ValueThatJSONWouldChangeIsRejected(t *testing.T) {
+	type money struct{ cents int }
+	type payout struct{ Amount money }
+	const want = "payout.Amount changes on its way through JSON"
+
+	s := newService(t, databases.Borrow(t, "sqlite"))
+	job := jobs.Add[payout](s.newRouter(), "pay", nil, jobs.Config{})
+	sent := payout{Amount: money{cents: 4200}}
+
+	require.ErrorContains(t, send(s, job, sent, jobs.Options{}), want)
+	require.ErrorContains(t, jobs.Publish(t.Context(), s.outbox, "paid", sent, jobs.Options{}), want)
 }
 
 func TestF3_CancelOfAnUnknownIDDoesNotStopItsLaterJob(t *testing.T) {

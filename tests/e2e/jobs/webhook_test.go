@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -79,7 +80,29 @@ func TestB1_WebhookRejectsAndLogsInvalidRequests(t *testing.T) {
 		require.NoError(t, s.db.QueryRow("SELECT count(*) FROM inbox_stored").Scan(&stored))
 		require.Zero(t, stored)
 		require.Contains(t, s.log.String(), "the request could not be verified")
-		require.Contains(t, s.log.String(), "the body does not decode into the job's type")
+		require.Contains(t, s.log.String(), "the event has no valid ID")
+	})
+}
+
+func TestB1_WebhookKeepsEventsThatDoNotFit(t *testing.T) {
+	type payment struct {
+		Number int
+		ID     string
+	}
+	byNumber := func(_ *http.Request, p payment) jobs.Options {
+		return jobs.Options{ID: p.ID, IdempotencyKey: strconv.Itoa(p.Number)}
+	}
+
+	suite.OnSQL(t, func(t *testing.T, s *service) {
+		repaired := s.newHarness()
+		jobs.Add(repaired.Router, "payments", s.ship, jobs.Config{})
+		webhook := jobs.Add[payment](s.newRouter(), "payments", nil, jobs.Config{}).Webhook(verify, byNumber)
+
+		require.Equal(t, http.StatusOK, post(webhook, validSignature, `{"Number": "A-1", "ID": "1"}`))
+		require.Equal(t, http.StatusOK, post(webhook, validSignature, `{"Number": "A-2", "ID": "2"}`))
+		require.NoError(t, repaired.Advance(0))
+
+		require.ElementsMatch(t, []string{"1", "2"}, s.shipped())
 	})
 }
 

@@ -36,6 +36,19 @@ var jobScenarios = []scenario{
 		want:    once(outcome{runs: "a", seen: "reminders [canceled] of [acme]"}),
 	},
 	{
+		name: "B1 key without a tenant hides no other payload",
+		handler: []action{func(c *call) error {
+			return middleware.OnComplete(c.msg.Context(), func(ctx context.Context) error {
+				opts := jobs.Options{IdempotencyKey: "shared", DueAt: time.Now().Add(backoff)}
+				first := c.reminders().Send(ctx, "a", opts)
+				second := c.reminders().Send(ctx, "b", opts)
+				c.see("conflict: %t", errors.Is(second, outboxstore.ErrConflict))
+				return first
+			})
+		}},
+		want: once(outcome{runs: "a", seen: "conflict: true"}),
+	},
+	{
 		name: "B1 handler tolerates an invalid job",
 		handler: []action{func(c *call) error {
 			opts := jobs.Options{DueAt: time.Date(10_000, time.January, 1, 0, 0, 0, 0, time.UTC)}

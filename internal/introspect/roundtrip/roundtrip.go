@@ -1,0 +1,55 @@
+// Package roundtrip finds data that a Go value loses on its way through package encoding/json.
+//
+// A type alone does not show such a loss: a string can be invalid UTF-8, and an interface can hold a large integer. The
+// checks therefore decode the JSON, and compare the result with the value.
+package roundtrip
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+)
+
+// Check returns an error unless a receiver that decodes body as a T gets the data of sent. body is the JSON of sent.
+//
+// It ignores a field with the tag json:"-", an unexported field beside exported ones, and the difference between nil
+// and empty. It compares a value that encodes itself, and the content of an interface, by their JSON.
+func Check[T any](sent T, body []byte) error {
+	var got T
+	decodeErr := json.Unmarshal(body, &got)
+
+	// Most values come back identical, and DeepEqual shows that fastest.
+	if decodeErr == nil && reflect.DeepEqual(sent, got) {
+		return nil
+	}
+
+	// Decoding continues after a field that does not fit, so the comparison also locates that field.
+	path, changed := comparison{}.findInInterface(reflect.ValueOf(sent), reflect.ValueOf(got))
+	if decodeErr != nil {
+		return fmt.Errorf("%T%s cannot be decoded from its JSON: %w; %s", sent, path, decodeErr, remedy)
+	}
+	if changed {
+		return changeError(sent, path)
+	}
+	return nil
+}
+
+// CheckEncoding is like [Check] for receivers that have types of their own, so it reports only data that body lacks. It
+// accepts a value that its own type cannot decode, a value that encodes itself, and the content of any interface.
+func CheckEncoding(sent any, body []byte) error {
+	if sent == nil {
+		return nil
+	}
+
+	c := comparison{onlyEncoding: true, skipInterfaces: true}
+	if path, changed := c.findAfterDecoding(reflect.ValueOf(sent), body); changed {
+		return changeError(sent, path)
+	}
+	return nil
+}
+
+const remedy = `use a type and a value that JSON can restore, or tag the field json:"-"`
+
+func changeError(sent any, path string) error {
+	return fmt.Errorf("%T%s changes on its way through JSON; %s", sent, path, remedy)
+}
