@@ -8,10 +8,20 @@ import (
 
 // A comparison finds the first place at which a decoded value, got, differs from the value that was sent. Its methods
 // return the path of that place, such as ".Items[2].Price". A path has no map keys, because errors are logged.
-type comparison struct {
-	onlyEncoding   bool // the receiver does not use the decoders of these types, so any encoder's result is right
-	skipInterfaces bool
-}
+type comparison int
+
+const (
+	// asJob reports every change, because the receiver has the same type.
+	asJob comparison = iota
+	// asContent is for the content of an interface. The receiver does not use the decoders of its types, so only the
+	// encoding can lose data.
+	asContent
+	// asEvent is like asContent, but skips interfaces.
+	asEvent
+	// hiddenData reports only a struct without exported fields that arrives as zero. Nothing else is certain if a
+	// method has encoded the value, or if decoding has failed.
+	hiddenData
+)
 
 // find compares two values of one type.
 func (c comparison) find(sent, got reflect.Value) (path string, changed bool) {
@@ -19,14 +29,14 @@ func (c comparison) find(sent, got reflect.Value) (path string, changed bool) {
 	case reflect.Pointer:
 		return c.findInPointer(sent, got)
 	case reflect.Interface:
-		if c.skipInterfaces {
+		if c == asEvent || c == hiddenData {
 			return "", false
 		}
 		return c.findInInterface(sent.Elem(), got.Elem())
 	}
 
 	if encodesItself(sent) {
-		return "", c.changesInOwnEncoding(sent, got)
+		return c.findInOwnEncoding(sent, got)
 	}
 
 	switch sent.Kind() {
@@ -36,35 +46,40 @@ func (c comparison) find(sent, got reflect.Value) (path string, changed bool) {
 		return c.findInList(sent, got)
 	case reflect.Map:
 		return c.findInMap(sent, got)
-	default:
-		return "", sent.Comparable() && !sent.Equal(got)
 	}
+
+	isChangedByDecoder := c != asJob && hasDecoder(sent.Type())
+	return "", c != hiddenData && !isChangedByDecoder && sent.Comparable() && !sent.Equal(got)
 }
 
-// changesInOwnEncoding compares two values of a type that encodes itself.
-func (c comparison) changesInOwnEncoding(sent, got reflect.Value) bool {
-	if c.onlyEncoding {
-		return false
+// findInOwnEncoding compares two values of a type that encodes itself.
+func (c comparison) findInOwnEncoding(sent, got reflect.Value) (path string, changed bool) {
+	if c != asJob {
+		return "", false
 	}
 
-	// A secret that encodes itself as "***" would have the same JSON as what arrives.
-	if sent.Kind() == reflect.String {
-		return sent.String() != got.String()
+	// A secret that encodes itself as "***", or a rounded amount, would have the same JSON as what arrives.
+	if sent.Kind() == reflect.String || sent.CanInt() || sent.CanUint() {
+		return "", !sent.Equal(got)
 	}
 
 	// Other types can have several forms of one value, as a time or a decimal has.
-	return !haveSameJSON(sent, got)
+	if !haveSameJSON(sent, got) {
+		return "", true
+	}
+
+	// Many encoders only add to the default encoding of their fields.
+	if sent.Kind() == reflect.Struct && !hasOnlyHiddenData(sent.Type()) {
+		return hiddenData.findInStruct(sent, got)
+	}
+	return "", false
 }
 
 func (c comparison) findInPointer(sent, got reflect.Value) (path string, changed bool) {
-	switch {
-	case sent.IsNil():
-		return "", !isEmpty(got)
-	case got.IsNil():
-		return "", !isEmpty(sent)
-	default:
+	if !sent.IsNil() && !got.IsNil() {
 		return c.find(sent.Elem(), got.Elem())
 	}
+	return "", c != hiddenData && isEmpty(sent) != isEmpty(got)
 }
 
 // isEmpty reports whether a pointer is nil, or points to no data.
@@ -91,15 +106,14 @@ func (c comparison) findInInterface(sent, got reflect.Value) (path string, chang
 	if err != nil {
 		return "", true
 	}
-	return comparison{onlyEncoding: true}.findAfterDecoding(sent, body)
+	return asContent.findAfterDecoding(sent, body)
 }
 
-// findAfterDecoding compares sent with what its own type decodes from body. If the type cannot decode it, nothing shows
-// a loss.
+// findAfterDecoding compares sent with what its own type decodes from body.
 func (c comparison) findAfterDecoding(sent reflect.Value, body []byte) (path string, changed bool) {
 	got := reflect.New(sent.Type())
-	if err := json.Unmarshal(body, got.Interface()); err != nil {
-		return "", false
+	if err := decode(body, got.Interface()); err != nil {
+		return hiddenData.find(sent, got.Elem())
 	}
 	return c.find(sent, got.Elem())
 }
@@ -110,9 +124,12 @@ func (c comparison) findInStruct(sent, got reflect.Value) (path string, changed 
 	}
 
 	for field, value := range sent.Fields() {
-		if !isVisible(field) || field.Tag.Get("json") == "-" {
+		// An embedded struct of an unexported type, with only unexported fields, is like any other unexported field.
+		isPrivate := !field.IsExported() && hasOnlyHiddenData(field.Type) && sent.NumField() > 1
+		if !isVisible(field) || isPrivate || field.Tag.Get("json") == "-" {
 			continue
 		}
+
 		if path, changed := c.find(value, got.FieldByIndex(field.Index)); changed {
 			return "." + field.Name + path, true
 		}
@@ -123,7 +140,7 @@ func (c comparison) findInStruct(sent, got reflect.Value) (path string, changed 
 
 func (c comparison) findInList(sent, got reflect.Value) (path string, changed bool) {
 	if sent.Len() != got.Len() {
-		return "", true
+		return "", c != hiddenData
 	}
 
 	for i := range sent.Len() {
@@ -137,7 +154,7 @@ func (c comparison) findInList(sent, got reflect.Value) (path string, changed bo
 
 func (c comparison) findInMap(sent, got reflect.Value) (path string, changed bool) {
 	if sent.Len() != got.Len() {
-		return "", true
+		return "", c != hiddenData
 	}
 
 	gotValues := make(map[any]reflect.Value, got.Len())
@@ -148,7 +165,7 @@ func (c comparison) findInMap(sent, got reflect.Value) (path string, changed boo
 	for key, value := range sent.Seq2() {
 		gotValue, found := gotValues[comparedKey(key)]
 		if !found {
-			return "[key]", !c.onlyEncoding || !hasEncoder(key)
+			return "[key]", c == asJob || (c != hiddenData && !hasEncoder(key) && !hasDecoder(key.Type()))
 		}
 		if path, changed := c.find(value, gotValue); changed {
 			return "[key]" + path, true

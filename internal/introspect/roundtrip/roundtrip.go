@@ -16,17 +16,17 @@ import (
 // and empty. It compares a value that encodes itself, and the content of an interface, by their JSON.
 func Check[T any](sent T, body []byte) error {
 	var got T
-	decodeErr := json.Unmarshal(body, &got)
+	decodeErr := decode(body, &got)
 
 	// Most values come back identical, and DeepEqual shows that fastest.
 	if decodeErr == nil && reflect.DeepEqual(sent, got) {
 		return nil
 	}
 
-	// Decoding continues after a field that does not fit, so the comparison also locates that field.
-	path, changed := comparison{}.findInInterface(reflect.ValueOf(sent), reflect.ValueOf(got))
+	// Decoding continues after a field that does not fit, so the comparison also locates a field that is lost.
+	path, changed := asJob.findInInterface(reflect.ValueOf(sent), reflect.ValueOf(got))
 	if decodeErr != nil {
-		return fmt.Errorf("%T%s cannot be decoded from its JSON: %w; %s", sent, path, decodeErr, remedy)
+		return fmt.Errorf("%w (decoding fails: %w)", changeError(sent, path), decodeErr)
 	}
 	if changed {
 		return changeError(sent, path)
@@ -35,21 +35,31 @@ func Check[T any](sent T, body []byte) error {
 }
 
 // CheckEncoding is like [Check] for receivers that have types of their own, so it reports only data that body lacks. It
-// accepts a value that its own type cannot decode, a value that encodes itself, and the content of any interface.
+// accepts a value that encodes or decodes itself, and the content of any interface. Of a value that its own type cannot
+// decode, it examines only the structs whose fields are all unexported.
 func CheckEncoding(sent any, body []byte) error {
 	if sent == nil {
 		return nil
 	}
 
-	c := comparison{onlyEncoding: true, skipInterfaces: true}
-	if path, changed := c.findAfterDecoding(reflect.ValueOf(sent), body); changed {
+	if path, changed := asEvent.findAfterDecoding(reflect.ValueOf(sent), body); changed {
 		return changeError(sent, path)
 	}
 	return nil
 }
 
-const remedy = `use a type and a value that JSON can restore, or tag the field json:"-"`
-
 func changeError(sent any, path string) error {
-	return fmt.Errorf("%T%s changes on its way through JSON; %s", sent, path, remedy)
+	return fmt.Errorf(`%T%s changes on its way through JSON; use a type and a value that JSON can restore, or tag the field json:"-"`, sent, path)
+}
+
+// decode is like [json.Unmarshal], but returns a decoder's panic as an error. A method that is promoted from an embedded
+// pointer panics, because it is called on nil.
+func decode(body []byte, v any) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+
+	return json.Unmarshal(body, v)
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -45,7 +46,21 @@ type (
 	secret     string
 	streamedID struct{ number int }
 	date       struct{ time.Time }
+	wholeUnits int
+	lowerCase  string
+	versioned  struct{ Price money }
 )
+
+func (u wholeUnits) MarshalJSON() ([]byte, error) { return json.Marshal(int(u) / 100 * 100) }
+
+func (l *lowerCase) UnmarshalText(text []byte) error {
+	*l = lowerCase(strings.ToLower(string(text)))
+	return nil
+}
+
+func (v versioned) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"Version": 1, "Price": v.Price})
+}
 
 func (w writeOnly) MarshalJSON() ([]byte, error) {
 	return fmt.Appendf(nil, `{"cents":%d}`, w.cents), nil
@@ -86,14 +101,15 @@ func TestLossInTheEncodingIsReportedWithItsPath(t *testing.T) {
 		results
 		path string
 	}{
-		"hidden fields":          {checkField(t, money{cents: 1}), ".Field "},
-		"hidden payload":         {check(t, &money{cents: 1}), "money "},
-		"in a slice":             {checkField(t, []*money{nil, {cents: 1}}), ".Field[1] "},
-		"under a time as a key":  {checkField(t, map[time.Time]money{time.Now(): {cents: 1}}), ".Field[key] "},
-		"two embedded IDs":       {check(t, twoIDs{payer{ID: "a"}, bill{ID: "b"}}), ".payer.ID "},
-		"beside a promoted time": {check(t, timeAndCents{Time: time.Now(), Cents: 1}), ".Cents "},
-		"invalid UTF-8":          {checkField(t, latin1), ".Field "},
-		"invalid UTF-8 in a key": {checkField(t, map[string]int{latin1: 1}), ".Field[key] "},
+		"hidden fields":               {checkField(t, money{cents: 1}), ".Field "},
+		"big.Int without its pointer": {checkField(t, *big.NewInt(1)), ".Field "},
+		"hidden payload":              {check(t, &money{cents: 1}), "money "},
+		"in a slice":                  {checkField(t, []*money{nil, {cents: 1}}), ".Field[1] "},
+		"under a time as a key":       {checkField(t, map[time.Time]money{time.Now(): {cents: 1}}), ".Field[key] "},
+		"two embedded IDs":            {check(t, twoIDs{payer{ID: "a"}, bill{ID: "b"}}), ".payer.ID "},
+		"beside a promoted time":      {check(t, timeAndCents{Time: time.Now(), Cents: 1}), ".Cents "},
+		"invalid UTF-8":               {checkField(t, latin1), ".Field "},
+		"invalid UTF-8 in a key":      {checkField(t, map[string]int{latin1: 1}), ".Field[key] "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.ErrorContains(t, test.job, test.path)
@@ -112,7 +128,10 @@ func TestChangeThatDependsOnTheReceiverFailsOnlyAJob(t *testing.T) {
 		"hidden fields in any":        checkField[any](t, money{cents: 1}),
 		"hidden fields deep in any":   checkField[any](t, []map[string]any{{"price": holder[money]{Field: money{cents: 1}}}}),
 		"invalid UTF-8 deep in any":   checkField[any](t, []string{latin1}),
-		"big.Int without its pointer": checkField(t, *big.NewInt(1)),
+		"embedded pointer":            checkField(t, struct{ *big.Int }{big.NewInt(1)}),
+		"rounded":                     checkField(t, wholeUnits(1999)),
+		"normalized":                  checkField(t, lowerCase("EUR")),
+		"hidden fields in an encoder": checkField(t, versioned{Price: money{cents: 1}}),
 		"error":                       checkField(t, errors.New("declined")),
 		"only an encoder":             checkField(t, writeOnly{cents: 1}),
 		"redacted":                    checkField(t, secret("token")),
@@ -128,6 +147,14 @@ func TestOrdinaryValuesPass(t *testing.T) {
 	now := time.Now()
 	address := netip.MustParseAddr("127.0.0.1")
 
+	aggregate := &struct {
+		sync.Mutex
+		money
+		ID string
+	}{money: money{cents: 1}}
+	aggregate.Lock()
+	defer aggregate.Unlock()
+
 	for name, got := range map[string]results{
 		"times":              checkField(t, []time.Time{now, now.In(time.FixedZone("", 3600)), {}}),
 		"time as a key":      checkField(t, map[time.Time]int{now: 1}),
@@ -140,6 +167,7 @@ func TestOrdinaryValuesPass(t *testing.T) {
 		"big.Int":            checkField(t, []*big.Int{big.NewInt(0), big.NewInt(1), nil}),
 		"addresses":          checkField(t, map[netip.Addr]net.IP{address: address.AsSlice()}),
 		"ignored fields":     check(t, &cached{ID: "a", cache: 1, Skip: money{cents: 1}, Tags: []int{}}),
+		"private state":      check(t, aggregate),
 		"zero hidden fields": checkField(t, money{}),
 		"bytes":              checkField(t, []byte{0xff, 0}),
 		"MarshalJSONTo":      check(t, streamedID{number: 1}),

@@ -1,11 +1,13 @@
 package roundtrip
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
 	"reflect"
 	"slices"
+	"strings"
 )
 
 // Package encoding/json calls the methods of these interfaces instead of reading or writing a value's fields.
@@ -31,14 +33,14 @@ func HidesAllFields[T any]() bool {
 		t = t.Elem()
 	}
 
-	pointer := reflect.PointerTo(t)
-	hasMethods := slices.ContainsFunc(encoders, pointer.Implements) || slices.ContainsFunc(decoders, pointer.Implements)
+	hasMethods := slices.ContainsFunc(encoders, reflect.PointerTo(t).Implements) || hasDecoder(t)
 	return !hasMethods && hasOnlyHiddenData(t)
 }
 
 // hasOnlyHiddenData reports whether t is a struct with data, of whose fields package encoding/json reads none.
 func hasOnlyHiddenData(t reflect.Type) bool {
-	if t.Kind() != reflect.Struct {
+	// The state of a lock is not data.
+	if t.Kind() != reflect.Struct || t.PkgPath() == "sync" {
 		return false
 	}
 
@@ -76,6 +78,10 @@ func hasEncoder(v reflect.Value) bool {
 	return slices.ContainsFunc(encoders, t.Implements)
 }
 
+func hasDecoder(t reflect.Type) bool {
+	return slices.ContainsFunc(decoders, reflect.PointerTo(t).Implements)
+}
+
 // encodesItself reports whether a method encodes all of v, which is no pointer or interface.
 func encodesItself(v reflect.Value) bool {
 	if !v.CanInterface() || !hasEncoder(v) {
@@ -97,4 +103,28 @@ func encodesItself(v reflect.Value) bool {
 	}
 
 	return true
+}
+
+// FieldNames returns the JSON names of the fields of T, or of the struct to which it points. They are in lower case,
+// because decoding ignores the case.
+func FieldNames[T any]() (names []string) {
+	t := reflect.TypeFor[T]()
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+
+	for _, field := range reflect.VisibleFields(t) {
+		tag := field.Tag.Get("json")
+		if !field.IsExported() || field.Anonymous || tag == "-" {
+			continue
+		}
+
+		name, _, _ := strings.Cut(tag, ",")
+		names = append(names, strings.ToLower(cmp.Or(name, field.Name)))
+	}
+
+	return names
 }

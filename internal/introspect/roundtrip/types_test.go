@@ -36,3 +36,13 @@ func TestHidesAllFields(t *testing.T) {
 		require.False(t, hides, name)
 	}
 }
+
+func TestFieldNames(t *testing.T) {
+	type payout struct {
+		cached
+		Cents int `json:"amount,omitempty"`
+	}
+
+	require.Equal(t, []string{"id", "tags", "amount"}, roundtrip.FieldNames[*payout]())
+	require.Empty(t, roundtrip.FieldNames[string]())
+}
