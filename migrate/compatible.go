@@ -17,6 +17,7 @@ const (
 	digestsFile     = "00012_digests_and_consumers.sql"
 	successesFile   = "00013_unrecorded_successes.sql"
 	hookRecordsFile = "00014_stored_successes.sql"
+	detailsFile     = "00015_consumer_details.sql"
 )
 
 // applyCompatible applies the migrations that follow the conversion. Services can be running, so an ALTER TABLE waits

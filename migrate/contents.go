@@ -82,6 +82,9 @@ func readMigrations(d dialect.Dialect) (migrations []migrationContents, err erro
 		case hookRecordsFile:
 			m.newColumns = []tableColumn{{table: d.Names().Inbox, name: "had_success"}, {table: d.Names().Inbox, name: "hook_skipped"}}
 			m.hasOtherStatements = false
+		case detailsFile:
+			m.newColumns = []tableColumn{{table: d.Names().Version + "_consumers", name: "details"}}
+			m.hasOtherStatements = false
 		}
 
 		migrations = append(migrations, m)

@@ -30,6 +30,7 @@
 //     It briefly locks that table and the inbox's tables, and rewrites none.
 //  13. Adds the column had_success to inbox_failures. It briefly locks that table.
 //  14. Adds the columns had_success and hook_skipped to inbox_messages. It briefly locks that table.
+//  15. Adds the column details to inbox_schema_consumers. It briefly locks that table.
 //
 // Services require all of these migrations. With custom table names, each name above starts with the
 // configured name instead.

@@ -23,7 +23,7 @@ func TestMigrateUpStatusDown(t *testing.T) {
 		require.Contains(t, e.ok(t, "migrate", "up"), "The schema is up to date.")
 	}
 	require.FileExists(t, file)
-	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 2.0, "wanted": 2.0, "migration": 14.0, "current": true}, e.json(t, "migrate", "status"))
+	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 2.0, "wanted": 2.0, "migration": 15.0, "current": true}, e.json(t, "migrate", "status"))
 
 	e.exec(t, `UPDATE inbox_schema SET version = 7`)
 	for _, command := range []string{"up", "status"} {
@@ -46,7 +46,7 @@ func TestMigrateUpStatusDown(t *testing.T) {
 		require.Equal(t, exitUsage, r.code, flags)
 		require.Contains(t, r.stderr, "--to")
 		require.Contains(t, r.stderr, "--all")
-		require.EqualValues(t, 14, e.json(t, "migrate", "status")["migration"])
+		require.EqualValues(t, 15, e.json(t, "migrate", "status")["migration"])
 	}
 
 	r = e.run(t, "migrate", "down", "--all")
@@ -72,7 +72,7 @@ func TestMigratePrint(t *testing.T) {
 	require.True(t, strings.HasPrefix(latest, "-- 00002_"), latest)
 	require.Contains(t, e.ok(t, "migrate", "print", "--dialect", "postgres"), latest)
 	require.Contains(t, text, `CREATE TABLE IF NOT EXISTS "app"."out_marks"`)
-	require.Empty(t, e.ok(t, "migrate", "print", "--dialect", "sqlite", "--after", "14"))
+	require.Empty(t, e.ok(t, "migrate", "print", "--dialect", "sqlite", "--after", "15"))
 	require.Equal(t, exitUsage, e.run(t, "migrate", "print").code, "no dialect")
 	require.Equal(t, exitUsage, e.run(t, "migrate", "print", "--dialect", "sqlite", "--schema", "app").code, "SQLite has none")
 }

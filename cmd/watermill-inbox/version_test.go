@@ -30,7 +30,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		c.want.Go = got.Go
 		c.want.Platform = got.Platform
 		c.want.Tables = 2
-		c.want.Migrations = map[string]int{"mysql": 14, "postgres": 14, "sqlite3": 14}
+		c.want.Migrations = map[string]int{"mysql": 15, "postgres": 15, "sqlite3": 15}
 		require.Equal(t, c.want, got, name)
 	}
 }

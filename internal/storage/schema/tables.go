@@ -72,7 +72,7 @@ func (n Needs) tables(d dialect.Dialect) (tables []table) {
 		}
 		if n.Access != Read {
 			add(names.Stored+"_overruns", readWrite, "id consumer seq started_at seen_at")
-			add(names.Version+"_consumers", readWrite, "consumer topic program router_name at_start retention seen_at")
+			add(names.Version+"_consumers", readWrite, "consumer topic program router_name at_start retention seen_at details")
 		}
 	}
 

@@ -79,11 +79,11 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "up")
 		require.Zero(t, code, stderr)
-		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 14).\n", stdout)
+		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 15).\n", stdout)
 		require.Empty(t, missing())
 	}
 
-	_, _, stderr = tool.run(t, "migrate", "down", "--to", "14", "--yes")
+	_, _, stderr = tool.run(t, "migrate", "down", "--to", "15", "--yes")
 	require.Contains(t, stderr, "Nothing to roll back")
 }
 

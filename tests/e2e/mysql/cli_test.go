@@ -74,7 +74,7 @@ func TestA14_CommandLine(t *testing.T) {
 
 	failed(dsn, "schema version")
 	ok(dsn, "migrate", "up")
-	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 14)")
+	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 15)")
 	require.NotContains(t, ok(dsn, "check"), "WARN")
 
 	ok(dsn+"?sql_safe_updates=1", "check")

@@ -72,7 +72,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 14, version)
+		require.EqualValues(t, 15, version)
 		require.True(t, indexed(t, db, d))
 
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
@@ -107,7 +107,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 15, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 16, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: concurrent migrations succeed although half of them are canceled once the first table exists.
@@ -136,7 +136,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 15, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 16, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: MySQL commits after each DDL statement, so a migration can stop halfway. Running it again completes it.

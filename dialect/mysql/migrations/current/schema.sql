@@ -248,6 +248,7 @@ CREATE TABLE inbox_schema_consumers (
     at_start    BOOLEAN         NOT NULL,
     retention   BIGINT          NOT NULL,
     seen_at     BIGINT          NOT NULL,
+    details     MEDIUMBLOB,
     PRIMARY KEY (consumer, topic, program)
 ) ENGINE=InnoDB;
 

@@ -346,6 +346,7 @@ CREATE TABLE inbox_schema_consumers (
     at_start    boolean     NOT NULL,
     retention   bigint      NOT NULL,
     seen_at     timestamptz NOT NULL,
+    details     text,
     PRIMARY KEY (consumer, topic, program)
 );
 

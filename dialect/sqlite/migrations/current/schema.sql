@@ -285,6 +285,7 @@ CREATE TABLE inbox_schema_consumers (
     at_start    INTEGER NOT NULL,
     retention   INTEGER NOT NULL,
     seen_at     INTEGER NOT NULL,
+    details     TEXT,
     PRIMARY KEY (consumer, topic, program)
 );
 
