@@ -15,7 +15,7 @@ package dialect
 //     (outboxstore/envelope_wire.go).
 //  3. replay_ledger copies the value from inbox_stored, so that table needs the column too, unless
 //     the value is in the message's metadata. The other inserting statements need no value.
-//     name_consumer has no message. MySQL's behind, postpone and requeue_records delete their row
+//     MySQL's behind, postpone and requeue_records delete their row
 //     from inbox_messages before the transaction ends.
 //  4. Add the column to the reading statements that should return it.
 //  5. Tests that revert migrations, in migrate and cmd/watermill-inbox, hard-code the latest one.
@@ -28,7 +28,6 @@ package dialect
 //	inserted by
 //		batch.sql: begin_batch, begin_batch_keyless (postgres)
 //		bulk.sql: begin_records, requeue_records (mysql)
-//		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin, begin_keyless (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
@@ -54,7 +53,7 @@ package dialect
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, retry_leased (postgres)
 //		purge.sql: delete_inbox, delete_stripped, lock_stored, lock_stored_of, oldest_inbox
-//		registry.sql: with_inbox_rows
+//		registry.sql: known_consumers
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
 //		schema.sql: inspect
 //		search.sql: inbox_newest

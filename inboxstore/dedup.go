@@ -28,7 +28,7 @@ import (
 type sqlDedup struct {
 	db                  *sqlrun.Runner
 	sql                 dedupStatements
-	pauses              *pauses.Table // a rename copies the pause, and a grace period excludes it
+	pauses              *pauses.Table // a grace period excludes the time of a pause
 	lockWait            time.Duration
 	lockWaitArg         any                    // lockWait as the argument of a statement
 	searchPath          atomic.Pointer[string] // the last search path that insertInboxRow read, or nil

@@ -86,7 +86,7 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 
 // The methods of a nil, zero or misconfigured store return an error with a remedy.
 func TestD4_StoresThatWereNotMade(t *testing.T) {
-	silent := []string{"Complete", "NameConsumer", "SeenFormerly", "Close"} // no-ops on such a store
+	silent := []string{"Complete", "LinkFormerName", "SeenFormerly", "Close"} // no-ops on such a store
 
 	for remedy, stores := range map[string][]any{
 		"inboxstore.New(work)":                  {(*inboxstore.Store)(nil), new(inboxstore.Store)},

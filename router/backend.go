@@ -1,7 +1,10 @@
 package router
 
 import (
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
@@ -18,4 +21,10 @@ func (a routerAPI) Config() Config { return a.router.cfg }
 func (a routerAPI) Consumer(handler, explicit string) string {
 	consumer, _ := rowformat.ResolveConsumer(a.router.cfg.naming(handler, explicit))
 	return consumer
+}
+
+// AsJob marks subscriber as that of a job, so that the router checks the job's name. consumer is jobs.Config.Consumer.
+func (routerAPI) AsJob(subscriber message.Subscriber, payload *registry.Job, consumer string) message.Subscriber {
+	job := &jobSpec{payload: payload, consumer: consumer}
+	return withSettings(subscriber, func(s *handlerSpec) { s.job = job })
 }

@@ -1,20 +1,16 @@
 package router
 
 import (
-	"cmp"
-	"fmt"
-	"path"
 	"slices"
-	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// This file turns the problems that package registry finds in consumer names into warnings, which fail the startup.
+// This file runs the check of package registry at each point at which a handler could begin to do harm. The problems
+// become warnings, which fail the startup.
 
 // consumerWarning is a problem with the consumer of one handler.
 type consumerWarning struct {
@@ -29,27 +25,19 @@ func (w consumerWarning) log() { w.risk.Log(w.logger, w.fields) }
 
 // checkConsumers compares the handlers of the startup that have subscribed with snapshot. It has no side effects.
 func (r *Router) checkConsumers(snapshot registry.Snapshot) (warnings []consumerWarning) {
-	handlers := slices.DeleteFunc(r.runningHandlers(), (*handler).isLate)
-
-	all := r.unsubscribedHandlers()
-	described := map[*handler][]registry.Handler{}
-	for _, h := range handlers {
-		described[h] = h.describeForRegistry()
-		all = append(all, described[h]...)
+	process := r.describeProcess()
+	for _, h := range slices.DeleteFunc(r.runningHandlers(), (*handler).isLate) {
+		warnings = append(warnings, h.checkConsumer(snapshot, process)...)
 	}
+	return warnings
+}
 
-	for _, h := range handlers {
-		for _, own := range described[h] {
-			problems := snapshot.Check(own, all)
-			if len(problems.Replaced) > 0 {
-				warnings = append(warnings, h.renameWarning(problems.Replaced))
-			}
-			if len(problems.OtherPrograms) > 0 {
-				warnings = append(warnings, h.sharedNameWarning(problems.OtherPrograms))
-			}
+func (h *handler) checkConsumer(snapshot registry.Snapshot, process registry.Process) (warnings []consumerWarning) {
+	for _, own := range h.describe() {
+		for _, problem := range snapshot.Check(own, process) {
+			warnings = append(warnings, h.router.newConsumerWarning(h.plan.spec, own, problem, h.startupLogger()))
 		}
 	}
-
 	return warnings
 }
 
@@ -67,78 +55,44 @@ func (r *Router) rejectConsumersEarly() {
 	}
 }
 
-// unsubscribedHandlers predicts the consumers of the handlers that have yet to subscribe, so that they do not look
-// removed.
-func (r *Router) unsubscribedHandlers() (handlers []registry.Handler) {
-	r.mu.Lock()
-	specs := map[string]handlerSpec{}
-	for _, name := range r.startupHandlerNames { // the router has no spec of a handler of the embedded router
-		specs[name] = handlerSpec{name: name}
+// warnOfLateConsumer logs the problems of a handler that was added after the startup.
+func (h *handler) warnOfLateConsumer() {
+	r := h.router
+	for _, warning := range h.checkConsumer(r.registry.snapshot, r.describeProcess()) {
+		warning.log()
 	}
-	for _, spec := range r.registeredSpecs {
-		specs[spec.name] = spec
-	}
-	r.mu.Unlock()
+}
 
-	for name, spec := range specs {
-		if _, subscribed := r.checkedHandlers.Load(name); subscribed {
-			continue
+// recordQueue implements [broker.Handshake.OnQueue].
+//
+// It rejects the queue of another consumer or program immediately, so that the subscriber takes none of its messages. Their return
+// would count toward the queue's delivery limit in every failed startup.
+func (s *subscription) recordQueue(queue registry.Queue) {
+	spec := &s.request.spec
+	if s.request.returned.Load() || slices.Contains(spec.reportedQueues, queue) {
+		return
+	}
+	spec.reportedQueues = append(spec.reportedQueues, queue)
+
+	// The name of a handler of the embedded router is found only after Subscribe.
+	if !spec.addedThroughRouter {
+		return
+	}
+
+	r := s.router
+	predicted := r.predictPlan(*spec)
+	own := r.describePlan(&predicted, predicted.consumer, []registry.Queue{queue})
+	own.AtStart = !s.isLate()
+
+	process := r.describeProcess()
+	process.Own = append(process.Own, own)
+	logger := spec.cfg.warningPolicy(s.warningPolicy).Attach(r.logger)
+
+	// Other problems wait for the end of the startup, because a wrapper can hide the consumer of a later handler.
+	for _, problem := range r.registry.snapshot.Check(own, process) {
+		warning := r.newConsumerWarning(*spec, own, problem, logger)
+		if own.IsCertain(problem) && warning.isRejected() {
+			warning.log()
 		}
-
-		spec.applyAllWrappers(spec.subscriber())
-		explicit := cmp.Or(spec.throttledConsumer(), spec.cfg.Consumer)
-
-		var h registry.Handler
-		h.Consumer, h.FormerName = rowformat.ResolveConsumer(r.cfg.naming(name, explicit))
-		handlers = append(handlers, h)
 	}
-
-	return handlers
-}
-
-// describeForRegistry returns what the check needs to know about each of the handler's consumers.
-func (h *handler) describeForRegistry() (described []registry.Handler) {
-	p := &h.plan
-	cfg := &h.router.cfg
-
-	// An inbox subscriber's messages have the consumer of their rows, whatever the handler's name.
-	h.router.mu.Lock()
-	isExplicit := p.spec.cfg.Consumer != "" || h.hasInboxSubscriber()
-	h.router.mu.Unlock()
-
-	for _, registration := range h.registrations() {
-		own := registry.Handler{Registration: registration, IsExplicit: isExplicit, FormerName: p.formerName}
-		if cfg.NewService {
-			own.NewService = cfg.Service
-		}
-		described = append(described, own)
-	}
-
-	return described
-}
-
-func (h *handler) renameWarning(replaced []string) consumerWarning {
-	remedy := fmt.Sprintf("If the handler or Config.Service was renamed, keep the old consumer with %s. If the handler is new, confirm that with %s.",
-		consumerSetting(replaced[0]), consumerSetting(h.plan.name))
-
-	fields := h.logFields().Add(watermill.LogFields{"former": strings.Join(replaced, ", "), "remedy": remedy})
-	return consumerWarning{risk: logPossibleRename, logger: h.startupLogger(), fields: fields}
-}
-
-func (h *handler) sharedNameWarning(otherPrograms []string) consumerWarning {
-	service := path.Base(h.router.registry.router.Program)
-	if service == h.router.cfg.Service { // the other program has that name too
-		service += "-2"
-	}
-
-	remedy := fmt.Sprintf("If the programs are different services, set router.Config{Service: %q, NewService: true}. If they run the same handler, confirm that with %s.",
-		service, consumerSetting(h.plan.name))
-
-	fields := h.logFields().Add(watermill.LogFields{"other_program": strings.Join(otherPrograms, ", "), "remedy": remedy})
-	return consumerWarning{risk: logSharedConsumer, logger: h.startupLogger(), fields: fields}
-}
-
-// consumerSetting returns the line of Go that gives a handler the named consumer.
-func consumerSetting(consumer string) string {
-	return fmt.Sprintf("router.Configure(subscriber, router.SubscriberConfig{Consumer: %q})", consumer)
 }

@@ -60,7 +60,39 @@ func (r *Router) loadRegistry(ctx context.Context) (err error) {
 		return fmt.Errorf("router: read the registered consumers: %w", err)
 	}
 
-	return nil
+	if r.hasUnregisteredJob() {
+		c.snapshot.HasWaiting, err = r.consumersWithWaiting(ctx)
+	}
+	return err
+}
+
+// hasUnregisteredJob reports whether a job is new to a table that has other registrations.
+func (r *Router) hasUnregisteredJob() bool {
+	registrations := r.registry.snapshot.Registrations
+	isNewJob := func(spec handlerSpec) bool {
+		hasItsName := func(other registry.Registration) bool { return other.Consumer == spec.topic } // a job's topic is its consumer
+		return spec.job != nil && !slices.ContainsFunc(registrations, hasItsName)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(registrations) > 0 && slices.ContainsFunc(r.registeredSpecs, isNewJob)
+}
+
+// consumersWithWaiting returns the consumers that have unfinished stored messages.
+func (r *Router) consumersWithWaiting(ctx context.Context) (map[string]bool, error) {
+	backlog, err := r.store.sql.Backlog(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("router: look for the waiting jobs of renamed handlers: %w", err)
+	}
+
+	hasWaiting := map[string]bool{}
+	for _, b := range backlog {
+		if b.Pending > 0 {
+			hasWaiting[b.Consumer] = true
+		}
+	}
+	return hasWaiting, nil
 }
 
 // programPath returns the import path of the main package, or "" if it is unknown.
@@ -109,24 +141,9 @@ func (h *handler) registrations() (own []registry.Registration) {
 		return nil
 	}
 
-	r := h.router
-	consumers := []string{h.plan.name}
-
-	// A wrapper can merge the inbox subscribers of several consumers.
-	r.mu.Lock()
-	for _, queue := range h.inboxQueues {
-		if !slices.Contains(consumers, queue.consumer) {
-			consumers = append(consumers, queue.consumer)
-		}
+	for _, described := range h.describe() {
+		own = append(own, described.Registration)
 	}
-	r.mu.Unlock()
-
-	for _, consumer := range consumers {
-		registration := r.registry.router.Registration(consumer, h.plan.spec.topic, r.cfg.Retention.Processed)
-		registration.AtStart = !h.isLate()
-		own = append(own, registration)
-	}
-
 	return own
 }
 
@@ -143,12 +160,13 @@ func (r *Router) registerConsumers(ctx context.Context) {
 	c := r.registry
 
 	// After a failure or a cancellation, a handler that has not subscribed would look removed.
-	if c.table == nil || r.isClosing() {
+	if r.isClosing() {
 		return
 	}
 
+	// A router without an inbox registers nothing, but can still take the messages of another router's queue.
 	warnings := r.checkConsumers(c.snapshot)
-	if !r.warningPolicy.WillFailStartup() {
+	if c.table != nil && !r.warningPolicy.WillFailStartup() {
 		err := r.writeStart(ctx, func(current []registry.Registration) bool {
 			// Another router may have started since the snapshot.
 			snapshot := c.snapshot
@@ -175,7 +193,11 @@ func (r *Router) writeStart(ctx context.Context, allow func([]registry.Registrat
 	defer cancel()
 
 	c := r.registry
-	err := c.table.Start(ctx, c.router, r.runningRegistrations(), allow)
+	startup := registry.Startup{Router: c.router, Own: r.runningRegistrations()}
+	for _, h := range r.describeProcess().Beside {
+		startup.Beside = append(startup.Beside, h.Consumer)
+	}
+	err := c.table.Start(ctx, startup, allow)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -88,16 +88,6 @@ func (r *Router) refreshPauses(ctx context.Context) (err error) {
 	return err
 }
 
-// expirePausesAfterRename must be called after a consumer's rename is recorded, which also copies a pause from the
-// former name to the new one. The cache of pauses does not have that copy yet, so the handler would run although it is
-// paused. If the former name is paused, expirePausesAfterRename therefore expires the cache, and logs a warning.
-func (r *Router) expirePausesAfterRename(consumer, former string) {
-	if cache := r.store.pauses; cache != nil && cache.Last().IsPaused(former) {
-		cache.Expire()
-		logFormerNamePaused.Log(r.logger, watermill.LogFields{"consumer": consumer, "former": former})
-	}
-}
-
 // hasRunningHandler reports whether a running handler has the consumer name, even if its inbox is off.
 func (r *Router) hasRunningHandler(consumer string) bool {
 	r.mu.Lock()

@@ -10,7 +10,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
@@ -47,11 +46,10 @@ type Router struct {
 	health  healthState
 	outages pipeline.Outages
 
-	warningPolicy      *logline.Policy      // collects the rejected warnings of the startup
-	checkedHandlers    sync.Map             // the names of the handlers whose warnings the startup has logged
-	isFinishingStartup atomic.Bool          // finishStartup has been called
-	startupFinished    chan struct{}        // closed when that call returns
-	formerBacklog      []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
+	warningPolicy      *logline.Policy // collects the rejected warnings of the startup
+	checkedHandlers    sync.Map        // the names of the handlers whose warnings the startup has logged
+	isFinishingStartup atomic.Bool     // finishStartup has been called
+	startupFinished    chan struct{}   // closed when that call returns
 
 	runOrCloseCalled atomic.Bool   // Run or Close has been called
 	startupSucceeded bool          // read it only after a call of finishStartup
@@ -91,7 +89,6 @@ type Router struct {
 	registeredSpecs []handlerSpec        // the handlers that were added through this type before Run
 	handlers        map[*handler]bool    // those with an open subscription
 	latePlans       []plan               // predicted, for the handlers that were added since then and wait for RunHandlers
-	deferredNames   []*handler           // those whose new names are recorded at the end of startup
 	subscribers     []message.Subscriber // closed at shutdown
 
 	closePublishers []func() error // called at shutdown
@@ -177,6 +174,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	// Install the decorators and the outer stages before the application can add a middleware, so that those stages run
 	// outside its middlewares.
 	r.installInWatermill()
+	addToProcess(r)
 	return r, nil
 }
 
@@ -196,6 +194,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return ErrUsed
 	}
 	defer close(r.done)
+	defer removeFromProcess(r)
 
 	// Repeated log lines are summarized periodically. Flush logs the counts that are still pending.
 	defer logline.Flush(r.logger)

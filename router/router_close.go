@@ -132,6 +132,8 @@ func (noSubscriber) Close() error { return nil }
 
 // beginClosing signals that handlers get no new messages. It can be called more than once.
 func (r *Router) beginClosing() {
+	removeFromProcess(r)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !isClosed(r.closing) {

@@ -225,7 +225,7 @@ func (r *Router) replaceSubscriberToClose(decorated, own message.Subscriber) {
 
 // addRunningHandler adds h to the running handlers. It rejects a consumer name that is in use, because two handlers
 // with the same consumer would skip each other's messages. It also rejects a second handler for a throttled
-// consumer, or for a Kafka topic in the same consumer group.
+// consumer.
 func (r *Router) addRunningHandler(h *handler) error {
 	p := &h.plan
 
@@ -241,13 +241,6 @@ func (r *Router) addRunningHandler(h *handler) error {
 		if sharesInboxRows {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
-		}
-
-		// OrdersRecordsByKey marks a Kafka subscriber, and recordSource identifies its topic and consumer group. Kafka
-		// would divide the partitions between the two handlers.
-		if p.transport.OrdersRecordsByKey && other.plan.spec.recordSource == p.spec.recordSource {
-			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
-				other.plan.spec.name, p.spec.name, p.spec.recordSource)
 		}
 	}
 

@@ -43,12 +43,12 @@ func (r *Router) checkSetup(ctx context.Context) error {
 	couldShare, errs := r.validateHandlers(specs)
 
 	// The database is also checked for invalid handlers, so that one error lists every problem.
-	databaseErrs := r.checkDatabaseAtStartup(ctx)
+	databaseErr := r.checkDatabaseAtStartup(ctx)
 	if r.isClosing() {
 		return pipeline.JoinDistinct(errs...)
 	}
 
-	if err := pipeline.JoinDistinct(append(errs, databaseErrs...)...); err != nil {
+	if err := pipeline.JoinDistinct(append(errs, databaseErr)...); err != nil {
 		return err
 	}
 
@@ -62,30 +62,27 @@ func (r *Router) checkSetup(ctx context.Context) error {
 }
 
 // checkDatabaseAtStartup checks the database connection and the schema, and logs warnings about the database. It also
-// reads the inbox's backlog and the registered consumers for finishStartup.
-func (r *Router) checkDatabaseAtStartup(ctx context.Context) (errs []error) {
+// reads the registered consumers for finishStartup.
+func (r *Router) checkDatabaseAtStartup(ctx context.Context) error {
 	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
 	// The remaining checks need the database, and would only repeat this error.
 	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
-		return []error{fmt.Errorf("router: the database is unavailable: %w", err)}
+		return fmt.Errorf("router: the database is unavailable: %w", err)
 	}
 
 	if err := r.checkStores(ctx); err != nil {
-		return []error{err}
+		return err
 	}
 
 	unsupported := r.warnOfDatabase(ctx)
 
-	if err := r.loadFormerBacklog(ctx); err != nil {
-		errs = append(errs, engine.Wrap(unsupported, err)) // an unsupported engine may be the cause
-	}
 	if err := r.loadRegistry(ctx); err != nil {
-		errs = append(errs, engine.Wrap(unsupported, err))
+		return engine.Wrap(unsupported, err) // an unsupported engine may be the cause
 	}
 
-	return errs
+	return nil
 }
 
 // checkStores checks the tables and privileges that the configuration needs, and then runs the stores' own checks.
@@ -148,9 +145,6 @@ func (r *Router) usesTables() bool { return r.cfg.Inbox != nil || r.cfg.Outbox !
 
 // finishStartup runs once all handlers have subscribed. It ends the collection of warnings, and fails the startup if
 // any is rejected. Concurrent calls wait for the first.
-//
-// A successful startup also stores the time at which Config.Service has renamed each consumer; see recordOrDeferName.
-// That comes last, because after a failed startup the previous release keeps running under the former names.
 func (r *Router) finishStartup() {
 	// A wait in sync.Once would stop the clock of a test's synctest bubble.
 	if r.isFinishingStartup.Swap(true) {
@@ -163,7 +157,6 @@ func (r *Router) finishStartup() {
 	defer cancel()
 
 	r.validateInboxSubscribers(ctx)
-	r.warnOfFormerBacklog()
 
 	// After a failure, the remaining handlers were not set up, so their warnings are missing.
 	if r.hasFailed() {
@@ -184,11 +177,6 @@ func (r *Router) finishStartup() {
 
 	if rejected != nil {
 		r.failStartup(ctx, rejected)
-		return
-	}
-
-	if err := r.recordDeferredNames(ctx); err != nil {
-		r.failStartup(ctx, err)
 		return
 	}
 

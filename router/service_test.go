@@ -3,6 +3,7 @@ package router_test
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jmoiron/sqlx"
@@ -11,13 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A6: two services that share a database and a handler name each handle every event. Messages processed before
-// Service was set are not handled again.
+// A6: two services that share a database and a handler name each handle every event. Messages processed before an
+// earlier release switched to Service are not handled again.
 func TestA6_ServicesOnOneDatabase(t *testing.T) {
 	db := openSQLite(t)
 
@@ -28,7 +30,7 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 		b := newBench(t, withSQLInbox(work), func(c *router.Config) {
 			c.Service = service
 			c.NewService = isNew
-			c.AcceptWarnings = []string{"service_has_unprefixed_rows"}
+			c.Name = service
 		})
 
 		var runs atomic.Int64
@@ -49,11 +51,15 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 		return runs.Load()
 	}
 
+	switchTo := func(consumer string) { recordSwitch(t, uow.New(uow.SQLX(db), dialect.SQLite), consumer) }
+
 	require.EqualValues(t, 2, run("", "a", "b"))
+	switchTo("billing/mail")
 	require.EqualValues(t, 0, run("billing", "a", "b"), "handled before")
 	require.EqualValues(t, 1, run("billing", "b", "c"))
 	require.EqualValues(t, 1, run("", "c"), "another service, which has no name")
 	require.EqualValues(t, 1, run("billing", "d"))
+	switchTo("shipping/mail")
 	require.EqualValues(t, 0, run("shipping", "a", "b"))
 	require.EqualValues(t, 1, run("shipping", "e"))
 	require.EqualValues(t, 1, run("billing", "e"))
@@ -77,6 +83,12 @@ func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 	testutil.Run(t, b)
 	in <- message.NewMessage("a", nil)
 	b.awaitLog(t, "error", "Handler failed", "copied.SetContext(msg.Context())")
+}
+
+// recordSwitch records that an earlier release has given consumer its prefix.
+func recordSwitch(t *testing.T, work *uow.UnitOfWork, consumer string) {
+	time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
+	require.NoError(t, inboxtest.RecordSwitch(t.Context(), work, consumer))
 }
 
 // openSQLite returns a new, migrated database.

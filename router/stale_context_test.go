@@ -35,14 +35,14 @@ func TestB6_RetryMiddlewareAroundTimeoutCountsTheFailure(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := routertest.New(t, router.Config{
-				Service:        "shop",
-				AcceptWarnings: []string{"service_has_unprefixed_rows"},
-				Retry:          router.Retry{Pauses: []time.Duration{time.Second}},
+				Service: "shop",
+				Retry:   router.Retry{Pauses: []time.Duration{time.Second}},
 			})
 
 			// A message that was processed before Service was set enables the lookup of the former name.
 			_, err := h.DB.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('h', 'old')`)
 			require.NoError(t, err)
+			recordSwitch(t, h.Work, "shop/h")
 
 			h.Router.AddMiddleware(wm.Retry{MaxRetries: 1}.Middleware, wm.Timeout(time.Minute))
 			add(h)

@@ -30,7 +30,7 @@ type genericStore[T any] struct {
 	sync.Mutex
 }
 
-// A22, A1: setting Config.Service does not repeat a handled message behind a wrapped store.
+// A22, A1: after a switch to Config.Service, a handled message is not repeated behind a wrapped store.
 func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 	for name, wrap := range map[string]func(router.Inbox) router.Inbox{
 		"embedded":    func(s router.Inbox) router.Inbox { return &embeddingStore{embeddingStore{s}} },
@@ -44,7 +44,6 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 			for _, service := range []string{"", "shop"} {
 				b := newBench(t, func(c *router.Config) {
 					*c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service}
-					c.AcceptWarnings = []string{"service_has_unprefixed_rows"}
 				})
 				in := make(chan *message.Message)
 				msg := message.NewMessage("m", nil)
@@ -57,6 +56,7 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 				in <- msg
 				testutil.Receive(t, "the message's ack", msg.Acked())
 				stop()
+				recordSwitch(t, work, "shop/h")
 			}
 
 			assert.Equal(t, 1, runs)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
@@ -110,13 +109,6 @@ func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
 			_, err := store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: "1"})
 			return err
 		}))
-		require.NoError(t, inboxtest.Protocol(store).Bury(t.Context(), inbox.Dead{
-			Consumer:  consumer,
-			MessageID: "2",
-			Topic:     "a",
-			Error:     "failed",
-			Attempts:  1,
-		}))
 	}
 
 	b := newBench(t, strict(), tables, func(c *router.Config) {
@@ -125,14 +117,13 @@ func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
 	})
 
 	cfg := router.SubscriberConfig{
-		AcceptWarnings: []string{"service_has_unprefixed_rows", " Backlog_Under_Former_Name "},
+		AcceptWarnings: []string{" Consumer_Possibly_Renamed "},
 	}
 	b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), doNothing)
 	b.AddConsumerHandler("sms", "a", b.subscriber(), doNothing)
 
 	err := b.failedStartup(t)
-	require.Regexp(t, `service_has_unprefixed_rows.*\n.*consumer="shop/sms"`, err.Error())
-	require.Regexp(t, `backlog_under_former_name.*\n.*consumer="shop/sms"`, err.Error())
+	require.Regexp(t, `consumer_possibly_renamed.*\n.*consumer="shop/sms"`, err.Error())
 	require.NotContains(t, err.Error(), "shop/mail")
 }
 

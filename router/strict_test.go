@@ -18,10 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -201,43 +199,22 @@ func TestA27_UnprefixedRowsNeedAChoice(t *testing.T) {
 		return err
 	}))
 
-	require.NoError(t, inboxtest.Protocol(store).Bury(t.Context(), inbox.Dead{
-		Consumer:  "sms",
-		MessageID: "1",
-		Topic:     "a",
-		Error:     "failed",
-		Attempts:  1,
-	}))
-
 	service := func(cfg router.SubscriberConfig, change ...func(*router.Config)) *bench {
 		b := newBench(t, append(change, tables, func(c *router.Config) {
 			c.Service = "shop"
 			c.Publisher = nil
 		})...)
 		b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), doNothing)
-		b.AddConsumerHandler("sms", "a", b.subscriber(), doNothing)
 		return b
 	}
 
 	err := service(router.SubscriberConfig{}).failedStartup(t)
-	require.ErrorContains(t, err, "rejects service_has_unprefixed_rows")
-	require.ErrorContains(t, err, `consumer="shop/mail"`)
-	require.NotContains(t, err.Error(), "backlog_under_former_name")
+	require.ErrorContains(t, err, "rejects consumer_possibly_renamed")
+	require.ErrorContains(t, err, `router.SubscriberConfig{Consumer: "mail"}`)
+	require.ErrorContains(t, err, "NewService")
 
-	err = service(router.SubscriberConfig{}, strict("service_has_unprefixed_rows")).failedStartup(t)
-	require.ErrorContains(t, err, "backlog_under_former_name")
-
-	renamed, err := inboxtest.Protocol(store).Seen(t.Context(), inbox.Key{Consumer: "shop/mail", MessageID: rowformat.RenameMarker})
-	require.NoError(t, err)
-	require.False(t, renamed, "the previous release keeps running after a failed startup")
-
-	for _, b := range []*bench{
-		service(router.SubscriberConfig{Consumer: "mail"}, strict("backlog_under_former_name")),
-		service(router.SubscriberConfig{}, strict("backlog_under_former_name", "service_has_unprefixed_rows")),
-		service(router.SubscriberConfig{}, strict(), func(c *router.Config) { c.NewService = true }),
-	} {
-		b.requireStartup(t)
-	}
+	service(router.SubscriberConfig{Consumer: "mail"}, strict()).requireStartup(t)
+	service(router.SubscriberConfig{}, strict(), func(c *router.Config) { c.NewService = true }).requireStartup(t)
 }
 
 // awaitDeadRows waits until exactly n messages are dead, and returns their payloads and errors.

@@ -52,18 +52,9 @@ func (s *subscription) predictOwnPlan() plan {
 	return s.router.predictPlan(spec)
 }
 
-// describeHandler implements [broker.Handshake.Handler].
-func (s *subscription) describeHandler() (consumer string, hasInbox bool) {
-	if s.request.returned.Load() {
-		return "", false
-	}
-
-	spec := s.request.spec
-	predicted := s.router.predictPlan(spec)
-	if !spec.addedThroughRouter && spec.cfg.Consumer == "" {
-		return "", predicted.hasInbox
-	}
-	return predicted.consumer, predicted.hasInbox
+// expectsInbox implements [broker.Handshake.HasInbox].
+func (s *subscription) expectsInbox() bool {
+	return !s.request.returned.Load() && s.router.predictPlan(s.request.spec).hasInbox
 }
 
 // logPredictedRejections logs the rejected warnings of the registered handlers that have not been set up, which fails

@@ -325,15 +325,15 @@ func (s *subscription) hasOrderingKey() bool {
 }
 
 // offerRecordOrder records that the subscriber reads a partitioned log, and tells it how to identify and order the
-// records. source names the topic and the consumer group. It implements [broker.Handshake.OnRecordOrder].
-func (s *subscription) offerRecordOrder(source string) (rules broker.RecordRules) {
+// records. It implements [broker.Handshake.OnRecordOrder].
+func (s *subscription) offerRecordOrder() (rules broker.RecordRules) {
 	// A handler can call Subscribe with its message's context, which still leads here. That call must not change the
 	// handler's settings.
 	if s.request.returned.Load() {
 		return rules
 	}
 
-	s.request.spec.recordSource = source
+	s.request.spec.ordersRecords = true
 
 	cfg := s.request.spec.cfg
 	topic := s.request.spec.topic

@@ -121,9 +121,7 @@ func (s *subscription) awaitSubscriptionsAndRescues() {
 		return
 	}
 
-	// There are two reasons to wait: a rescue, and a new consumer name. The router records a new name only after the
-	// last handler has subscribed, and the handler must not run before that.
-	if !s.router.mayRescue() && !s.nameDeferred {
+	if !s.router.mayRescue() {
 		return
 	}
 

@@ -1,14 +1,6 @@
 -- Statements for renamed consumers, for MySQL and MariaDB. They let a consumer recognize the
 -- messages that it processed or accepted under its former name.
 
--- Records when a consumer first used its current name, unless that is already recorded. The record
--- is a special row of inbox_messages, the rename marker. Its state is 'a' (accepted), because the
--- purge deletes only processed rows.
---
--- Arguments: $1 consumer, $2 message ID of the marker.
--- name: name_consumer
-INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON DUPLICATE KEY UPDATE consumer = $1;
-
 -- The time of the consumer's rename marker.
 -- part: since
 (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1 AND n.message_id = $2)
@@ -26,8 +18,7 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages FORCE INDEX (PRI
 
 -- Like find_first, for a message that was processed or accepted under the consumer's former
 -- name. Only inbox rows from before the rename count, because another
--- service may still use the former name. The time of the rename is that of the rename marker, the
--- inbox row that name_consumer inserts.
+-- service may still use the former name. The time of the rename is that of the rename marker.
 --
 -- Arguments:
 --   $1  consumer

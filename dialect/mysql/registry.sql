@@ -6,17 +6,17 @@
 consumer > ''
 
 -- part: registrations
-SELECT consumer, topic, program, router_name, at_start, retention FROM inbox_schema_consumers WHERE {is_registration}
+SELECT consumer, topic, program, router_name, at_start, retention, details FROM inbox_schema_consumers WHERE {is_registration}
 
 -- part: is_expired
 (retention >= 0 AND seen_at < {now} - retention)
 
 -- part: insert_listed
-INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
-SELECT g.consumer, g.topic, g.program, g.router_name, g.at_start, g.retention, {now}
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, details, seen_at)
+SELECT g.consumer, g.topic, g.program, g.router_name, g.at_start, g.retention, g.details, {now}
 FROM JSON_TABLE($1, '$[*]' COLUMNS (consumer VARBINARY(255) PATH '$.consumer', topic VARBINARY(1024) PATH '$.topic',
     program VARBINARY(1024) PATH '$.program', router_name VARBINARY(1024) PATH '$.router_name', at_start TINYINT PATH '$.at_start',
-    retention BIGINT PATH '$.retention')) AS g
+    retention BIGINT PATH '$.retention', details MEDIUMBLOB PATH '$.details')) AS g
 
 -- name: read
 {registrations} ORDER BY consumer, topic, program;
@@ -33,18 +33,23 @@ UPDATE inbox_schema_consumers SET at_start = FALSE WHERE {is_registration} AND p
 
 -- name: write
 {insert_listed}
-ON DUPLICATE KEY UPDATE router_name = VALUES(router_name), at_start = VALUES(at_start), retention = VALUES(retention), seen_at = VALUES(seen_at);
+ON DUPLICATE KEY UPDATE router_name = VALUES(router_name), at_start = VALUES(at_start), retention = VALUES(retention), details = VALUES(details), seen_at = VALUES(seen_at);
 
 -- name: renew
 {insert_listed}
-ON DUPLICATE KEY UPDATE retention = VALUES(retention), seen_at = VALUES(seen_at);
+ON DUPLICATE KEY UPDATE retention = VALUES(retention), details = VALUES(details), seen_at = VALUES(seen_at);
 
 -- name: delete_expired
 DELETE FROM inbox_schema_consumers WHERE {is_registration} AND {is_expired};
 
+-- name: delete_unrenewed
+DELETE FROM inbox_schema_consumers WHERE consumer = $1 AND topic = $2 AND program = $3 AND seen_at < {now} - $4;
+
 -- name: forget
 DELETE FROM inbox_schema_consumers WHERE consumer = $1;
 
--- name: with_inbox_rows
-{whole} {select_deep} k.consumer FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
-WHERE (SELECT 1 FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = k.consumer AND (m.message_id <> $1) IS TRUE LIMIT 1) IS NOT NULL;
+-- name: known_consumers
+{whole} {select_deep} k.consumer,
+    (SELECT 1 FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = k.consumer AND (m.message_id <> $1) IS TRUE LIMIT 1) IS NOT NULL,
+    (SELECT 1 FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = k.consumer AND m.message_id = $1) IS NOT NULL
+FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)};

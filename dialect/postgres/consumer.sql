@@ -1,13 +1,8 @@
 -- Statements for renamed consumers, for PostgreSQL. They let a consumer recognize the messages that
 -- it processed or accepted under its former name.
-
--- Records when a consumer first used its current name, unless that is already recorded. The record
--- is a special row of inbox_messages, the rename marker. Its state is 'a' (accepted), because the
--- purge deletes only processed rows.
 --
--- Arguments: $1 consumer, $2 message ID of the marker.
--- name: name_consumer
-INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON CONFLICT DO NOTHING;
+-- Both need the rename marker, an inbox row in which an earlier release has recorded the time of the
+-- rename. Its state is 'a' (accepted), because the purge deletes only processed rows.
 
 -- Reports whether a renamed consumer may have processed or accepted inbox rows under its former
 -- name. Only rows that are older than the rename marker count.
@@ -23,8 +18,7 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer =
 
 -- Like find_first, for a message that was processed or accepted under the consumer's former
 -- name. Only inbox rows from before the rename count, because another
--- service may still use the former name. The time of the rename is that of the rename marker, the
--- inbox row that name_consumer inserts.
+-- service may still use the former name. The time of the rename is that of the rename marker.
 --
 -- Arguments:
 --   $1  consumer

@@ -2,16 +2,16 @@
 -- per handler. A retention is in microseconds, and -1 means indefinitely.
 
 -- part: registrations
-SELECT consumer, topic, program, router_name, at_start, retention FROM inbox_schema_consumers WHERE consumer <> ''
+SELECT consumer, topic, program, router_name, at_start, retention, details FROM inbox_schema_consumers WHERE consumer <> ''
 
 -- part: is_expired
 (retention >= 0 AND seen_at < statement_timestamp() - retention * interval '1 microsecond')
 
 -- Inserts the registrations in $1, a JSON array of objects with the table's columns.
 -- part: insert_listed
-INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
-SELECT g.consumer, g.topic, g.program, g.router_name, g.at_start, g.retention, statement_timestamp()
-FROM json_to_recordset($1::text::json) AS g(consumer text, topic text, program text, router_name text, at_start boolean, retention bigint)
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, details, seen_at)
+SELECT g.consumer, g.topic, g.program, g.router_name, g.at_start, g.retention, g.details, statement_timestamp()
+FROM json_to_recordset($1::text::json) AS g(consumer text, topic text, program text, router_name text, at_start boolean, retention bigint, details text)
 
 -- name: read
 {registrations} ORDER BY consumer, topic, program;
@@ -33,23 +33,30 @@ UPDATE inbox_schema_consumers SET at_start = false WHERE program = $1::text AND 
 -- name: write
 {insert_listed}
 ON CONFLICT (consumer, topic, program) DO UPDATE
-SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, seen_at = excluded.seen_at;
+SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
 -- Like write, but an existing row keeps the facts of the latest startup.
 -- name: renew
 {insert_listed}
-ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, seen_at = excluded.seen_at;
+ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
 -- name: delete_expired
 DELETE FROM inbox_schema_consumers WHERE {is_expired};
+
+-- Arguments: $1 consumer, $2 topic, $3 program, $4 time without a renewal, in microseconds.
+-- name: delete_unrenewed
+DELETE FROM inbox_schema_consumers
+WHERE consumer = $1::text AND topic = $2::text AND program = $3::text AND seen_at < statement_timestamp() - $4::bigint * interval '1 microsecond';
 
 -- Arguments: $1 consumer.
 -- name: forget
 DELETE FROM inbox_schema_consumers WHERE consumer = $1::text;
 
--- Returns the consumers that have the inbox row of a message.
+-- Returns each consumer with an inbox row, whether it has the row of a message, and whether it has a rename marker.
 --
 -- Arguments: $1 message ID of the rename marker.
--- name: with_inbox_rows
-SELECT k.consumer FROM {consumers_of inbox_messages} AS k
-WHERE (SELECT m.message_id FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> $1::text ORDER BY m.message_id LIMIT 1) IS NOT NULL;
+-- name: known_consumers
+SELECT k.consumer,
+       (SELECT m.message_id FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> $1::text ORDER BY m.message_id LIMIT 1) IS NOT NULL,
+       EXISTS (SELECT FROM {row_by_id m.consumer = k.consumer AND m.message_id BETWEEN $1::text AND $1::text})
+FROM {consumers_of inbox_messages} AS k;

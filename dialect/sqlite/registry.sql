@@ -2,16 +2,16 @@
 -- their arguments and results.
 
 -- part: registrations
-SELECT consumer, topic, program, router_name, at_start, retention FROM inbox_schema_consumers WHERE consumer <> ''
+SELECT consumer, topic, program, router_name, at_start, retention, details FROM inbox_schema_consumers WHERE consumer <> ''
 
 -- part: is_expired
 (retention >= 0 AND seen_at < {now} - retention)
 
 -- Without the WHERE clause, SQLite would take a following ON CONFLICT for a join's condition.
 -- part: insert_listed
-INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
+INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, details, seen_at)
 SELECT g.value ->> 'consumer', g.value ->> 'topic', g.value ->> 'program', g.value ->> 'router_name', g.value ->> 'at_start',
-       g.value ->> 'retention', {now}
+       g.value ->> 'retention', g.value ->> 'details', {now}
 FROM json_each(?1) AS g WHERE true
 
 -- name: read
@@ -30,23 +30,28 @@ UPDATE inbox_schema_consumers SET at_start = 0 WHERE program = ?1 AND router_nam
 -- name: write
 {insert_listed}
 ON CONFLICT (consumer, topic, program) DO UPDATE
-SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, seen_at = excluded.seen_at;
+SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
 -- name: renew
 {insert_listed}
-ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, seen_at = excluded.seen_at;
+ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
 -- name: delete_expired
 DELETE FROM inbox_schema_consumers WHERE {is_expired};
 
+-- name: delete_unrenewed
+DELETE FROM inbox_schema_consumers WHERE consumer = ?1 AND topic = ?2 AND program = ?3 AND seen_at < {now} - ?4;
+
 -- name: forget
 DELETE FROM inbox_schema_consumers WHERE consumer = ?1;
 
--- name: with_inbox_rows
+-- name: known_consumers
 WITH RECURSIVE known(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
     UNION ALL
     SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM known AS k WHERE k.consumer IS NOT NULL
 )
-SELECT k.consumer FROM known AS k
-WHERE (SELECT min(m.message_id) FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> ?1) IS NOT NULL;
+SELECT k.consumer,
+       (SELECT min(m.message_id) FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> ?1) IS NOT NULL,
+       EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id = ?1)
+FROM known AS k WHERE k.consumer IS NOT NULL;

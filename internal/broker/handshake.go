@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 )
 
 // Decoder decodes a replayed message that the subscriber's marshaler had failed to decode. original
@@ -51,9 +52,11 @@ type Handshake struct {
 	// OnHasOrderingKey reports whether the handler has ordering keys. Package rabbitmq then warns of competing
 	// consumers.
 	OnHasOrderingKey func() bool
-	// OnRecordOrder tells the router which partitioned log the subscriber reads, and returns the handler's rules for
+	// OnRecordOrder tells the router that the subscriber reads a partitioned log, and returns the handler's rules for
 	// its records; see [OfferRecordOrder].
-	OnRecordOrder func(source string) RecordRules
+	OnRecordOrder func() RecordRules
+	// OnQueue tells the router which queue the subscription consumes; see [ReportQueue].
+	OnQueue func(registry.Queue)
 	// MeterProvider is the router's provider, for the metrics of a subscriber that has none of its own.
 	MeterProvider metric.MeterProvider
 	// OnDefaultInFlight tells the router that the subscriber's in-flight limit is only a default; see
@@ -61,8 +64,8 @@ type Handshake struct {
 	OnDefaultInFlight func()
 	// OnPolicy returns the handler's policy for warnings, so that it also applies to those that the subscriber logs.
 	OnPolicy func() *logline.Policy
-	// Handler describes the handler that subscribes; see [HandlerIn].
-	Handler func() (consumer string, hasInbox bool)
+	// HasInbox reports whether the handler that subscribes has an inbox.
+	HasInbox func() bool
 	// CannotRequeue reports whether every nack can remove a message from its queue. A subscriber can inspect only
 	// itself, whereas this callback also considers the properties that its wrappers declare.
 	CannotRequeue func() bool
@@ -96,28 +99,11 @@ func PolicyIn(ctx context.Context) *logline.Policy {
 	return nil
 }
 
-// Handler is what a subscriber knows about a router's handler during Subscribe.
-type Handler struct {
-	HasInbox bool
-	// Consumer is empty for a handler of Watermill's embedded router, whose name is found only after Subscribe.
-	Consumer string
-
-	handshake *Handshake
-}
-
-// HandlerIn returns the handler that subscribes with ctx, or the zero value without a router.
-func HandlerIn(ctx context.Context) Handler {
+// HasInbox reports whether the handler that subscribes with ctx has an inbox. It returns false without a router.
+func HasInbox(ctx context.Context) bool {
 	h := handshakeIn(ctx)
-	if h == nil || h.Handler == nil {
-		return Handler{}
-	}
-
-	consumer, hasInbox := h.Handler()
-	return Handler{HasInbox: hasInbox, Consumer: consumer, handshake: h}
+	return h != nil && h.HasInbox != nil && h.HasInbox()
 }
-
-// Is reports whether h and other are the same handler, which can have several subscriptions.
-func (h Handler) Is(other Handler) bool { return h.handshake == other.handshake }
 
 // MeterProviderIn returns the router's meter provider, or nil.
 func MeterProviderIn(ctx context.Context) metric.MeterProvider {

@@ -41,12 +41,9 @@ type RecordRules struct {
 
 // OfferRecordOrder is [OfferKeyOrder] for a subscriber of a partitioned log, whose message contexts come from
 // introspect.WithRecord.
-//
-// source names what the subscription consumes, such as a topic in a consumer group. Subscriptions with the same source
-// divide its records among them, so the router rejects two handlers with the same source.
-func OfferRecordOrder(ctx context.Context, source string) RecordRules {
+func OfferRecordOrder(ctx context.Context) RecordRules {
 	if h := handshakeIn(ctx); h != nil && h.OnRecordOrder != nil {
-		return h.OnRecordOrder(source)
+		return h.OnRecordOrder()
 	}
 	return RecordRules{}
 }

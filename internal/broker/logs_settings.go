@@ -37,14 +37,14 @@ var (
 		Message: "WARNING: Kafka subscriber starts at the newest offset",
 		Detail: "If a partition has no committed offset, the subscriber skips the messages that are already in it. " +
 			"This affects new consumer groups, new partitions, and every start of a subscriber without a consumer group.",
-		Remedy: "Set ConsumerGroup, and set Consumer.Offsets.Initial to sarama.OffsetOldest in OverwriteSaramaConfig. A new group then reads the whole topic.",
+		Remedy: "If every replica must handle each message, set EnableInbox to router.Off. Otherwise set ConsumerGroup, and set Consumer.Offsets.Initial to sarama.OffsetOldest in OverwriteSaramaConfig. A new group then reads the whole topic.",
 	}
 	// Effect: Startup fails. For the subscriber of a handler without an inbox, it fails only under Strict.
 	logNATSCore = logline.Risk{
 		Event:   "nats_jetstream_disabled",
 		Message: "WARNING: NATS without JetStream can lose messages",
 		Detail:  "Core NATS does not store, confirm or redeliver messages.",
-		Remedy:  "Remove JetStream.Disabled, and create a stream for each topic.",
+		Remedy:  "If every replica must handle each message, set EnableInbox to router.Off. Otherwise remove JetStream.Disabled, and create a stream for each topic.",
 	}
 	logNATSAutoAck = logline.Risk{
 		Event:   "nats_manual_ack_missing",
@@ -63,7 +63,7 @@ var (
 		Event:   "redis_consumer_group_missing",
 		Message: "WARNING: Redis subscriber has no consumer group",
 		Detail:  "Redis does not record which messages were acked. By default, a restart skips all unhandled messages.",
-		Remedy:  "Set ConsumerGroup.",
+		Remedy:  "If every replica must handle each message, set EnableInbox to router.Off. Otherwise set ConsumerGroup.",
 	}
 )
 
@@ -76,18 +76,7 @@ var (
 		Event:   "rabbitmq_queue_not_durable",
 		Message: "WARNING: the queue is not durable",
 		Detail:  "A broker restart deletes the queue and its messages, including those that an outbox has marked as published.",
-		Remedy:  "Use NewDurablePubSubConfig or NewDurableQueueConfig for publisher and subscriber. Replace an existing queue, because its durability cannot change.",
-	}
-	// LogQueueShared is logged for the subscriptions of package rabbitmq in one process, and for the handlers of one
-	// router that use watermill-amqp. If a wrapper changes the topic, so that the queues differ, accept the event.
-	//
-	// Effect: Startup fails if the subscriptions belong to different consumers, and one of them has an inbox.
-	// Otherwise it fails only under Strict.
-	LogQueueShared = logline.Risk{
-		Event:   "rabbitmq_queue_shared",
-		Message: "WARNING: subscriptions share this queue",
-		Detail:  "Several subscriptions in this process consume the queue. Each message is delivered to only one of them.",
-		Remedy:  "Give each handler a separate queue, as with NewDurablePubSubConfig and a different queue suffix for each handler.",
+		Remedy:  "If every replica must handle each message, set EnableInbox to router.Off. Otherwise use NewDurablePubSubConfig or NewDurableQueueConfig for publisher and subscriber. Replace an existing queue, because its durability cannot change.",
 	}
 	// LogCompetingConsumers is logged if the queue already has a consumer when package rabbitmq subscribes.
 	// That can be the replica's former consumer, if the broker has not yet detected the loss of its connection.

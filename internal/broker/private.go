@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
@@ -23,6 +24,7 @@ import (
 // applies s to t.
 func (t *Traits) applyPrivateSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
 	t.addWarnings(unsafeSettings(subscriber)...)
+	t.QueueOf = func(topic string) registry.Queue { return watermillQueue(subscriber, topic) }
 
 	deadline, err := introspect.AckDeadline(subscriber)
 	if s.ackDeadline.value != 0 {
@@ -60,7 +62,6 @@ func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *
 		t.TransientQueue = transient
 		t.HasCompetingConsumers = competing
 	}
-	t.QueueOf = func(topic string) introspect.AMQPQueueID { return introspect.AMQPQueueOf(subscriber, topic) }
 
 	// With NoRequeueOnNack, the broker discards a nacked message unless the queue has a dead-letter exchange. A policy
 	// on the server can set that exchange, which the subscriber's settings do not show. The application can say so by

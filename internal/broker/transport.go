@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 )
 
 // Ordering describes whether a subscriber delivers messages in order.
@@ -118,8 +119,9 @@ type Traits struct {
 	// closed meanwhile, it closes the new connection, which would otherwise stay open. It is nil if
 	// Disconnect is.
 	AwaitReconnect func(timeout time.Duration)
-	// QueueOf returns the queue of a watermill-amqp subscriber for a topic. It is nil for any other subscriber.
-	QueueOf func(topic string) introspect.AMQPQueueID
+	// QueueOf returns the queue that one of Watermill's subscribers consumes for a topic, or the zero value. It can call
+	// the application's function for queue names. It is nil if the subscriber's settings cannot be read.
+	QueueOf func(topic string) registry.Queue
 	// TransientQueue is set if a watermill-amqp subscriber declares a queue that is not durable.
 	TransientQueue bool
 	// HasCompetingConsumers is set if the queue of a watermill-amqp subscriber has no single active consumer, so that
@@ -181,6 +183,7 @@ func (t *Traits) CannotRequeue() bool { return t.NackRemoves() && t.Requeue == n
 const (
 	amqpName      = "amqp.Subscriber"
 	kafkaName     = "kafka.Subscriber"
+	redisName     = "redisstream.Subscriber"
 	sqlName       = "sql.Subscriber"
 	sqsName       = "sqs.Subscriber"
 	snsName       = "sns.Subscriber"
@@ -206,7 +209,7 @@ var knownTraits = map[string]Traits{
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHoldLimit, InFlight: 1, DeliversSerially: true, IsSingleSequence: true},
 	amqpName:                 {Ordering: Unordered, HoldLimit: longHoldLimit, InFlight: 1, IsSingleSequence: true},
 	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true, OrdersMessageGroups: true, NeedsSingleSubscription: true},
-	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1, IsSingleSequence: true},
+	redisName:                {Ordering: Unordered, InFlight: 1, IsSingleSequence: true},
 	"nats.Subscriber":        {Ordering: Unordered, CancelsAtDeadline: true, IsSingleSequence: true},
 	"jetstream.Subscriber":   {Ordering: Unordered, CancelsAtDeadline: true, IsSingleSequence: true},
 	"http.Subscriber":        {Ordering: Unordered},

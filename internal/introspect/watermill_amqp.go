@@ -2,7 +2,6 @@ package introspect
 
 import (
 	"reflect"
-	"strings"
 	"time"
 )
 
@@ -41,11 +40,13 @@ type AMQPQueueID struct{ URI, Vhost, Name string }
 
 // AMQPQueueOf returns the queue that a watermill-amqp subscriber consumes for topic. It calls the configured function
 // that names the queue. Name is empty if the server names the queue, or if a setting is unreadable.
+//
+// It reads the address of the connection, because NewSubscriberWithConnection ignores that of the subscriber.
 func AMQPQueueOf(subscriber any, topic string) AMQPQueueID {
 	r := newFieldReader(subscriber)
 	queue := AMQPQueueID{
-		URI:   strings.TrimSuffix(r.string("config.Connection.AmqpURI"), "/"),
-		Vhost: r.string("config.Connection.AmqpConfig.Vhost"),
+		URI:   r.string("ConnectionWrapper.config.AmqpURI"),
+		Vhost: r.string("ConnectionWrapper.config.AmqpConfig.Vhost"),
 	}
 
 	// Each major version of watermill-amqp has its own named type for this function.

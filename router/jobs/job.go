@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -15,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/roundtrip"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -42,8 +44,8 @@ type inboxPublisher interface {
 // Add adds a handler to r, and returns the Job that sends to it. The payload is decoded as [Handler] describes. An
 // invalid setting fails the router's startup, and so does a struct T whose fields are all unexported.
 //
-// The name identifies stored jobs, so keep it stable. The name of the type T is not stored. A process that only sends
-// jobs calls Add too, with a router that it never runs.
+// The name identifies stored jobs, so keep it stable, or set [Config.Consumer]. The type T can be renamed. A process
+// that only sends jobs calls Add too, with a router that it never runs.
 func Add[T any](r *router.Router, name string, handle func(context.Context, T) error, cfg Config) *Job[T] {
 	routerConfig := backend.Of(r).Config()
 	job := &Job[T]{
@@ -66,8 +68,16 @@ func Add[T any](r *router.Router, name string, handle func(context.Context, T) e
 		subscriber = invalidSubscriber{err: job.err}
 	}
 
-	job.Handler = r.AddConsumerHandler(name, job.consumer, router.Configure(subscriber, cfg.handlerConfig()), Handler(handle))
+	subscriber = router.Configure(subscriber, cfg.handlerConfig())
+	subscriber = backend.Of(r).AsJob(subscriber, describePayload[T](), cfg.Consumer)
+	job.Handler = r.AddConsumerHandler(name, job.consumer, subscriber, Handler(handle))
 	return job
+}
+
+// describePayload returns what the router needs to recognize a job under another name.
+func describePayload[T any]() *registry.Job {
+	goType := strings.TrimLeft(fmt.Sprintf("%T", new(T)), "*")
+	return registry.NewJob(goType, roundtrip.FieldNames[T]())
 }
 
 // newPublisher returns the publisher that stores the jobs of consumer.
@@ -107,7 +117,8 @@ func (j *Job[T]) Consumer() string {
 // its jobs are stored with its success, as by middleware.OnComplete, even after uow.Detach. Any other context without a
 // transaction gets uow.ErrNoTransaction. A handler that has not passed its context then fails too.
 //
-// Send returns an error if the handler would not receive the value of payload; see docs/jobs.md#payloads.
+// Send returns an error if the handler would not receive the value of payload; see
+// docs/behavior/accepted-messages.md#job-payloads.
 //
 // Send skips a duplicate: a job with a known ID and an equal payload, or with a known tenant and idempotency key. It
 // never moves that job; see [Job.Reschedule]. It returns outboxstore.ErrConflict if the ID belongs to a canceled job, or

@@ -45,9 +45,6 @@ func TestAddressLists(t *testing.T) {
 
 		require.Equal(t, want, got, address)
 	}
-
-	require.Equal(t, queueIDOf("amqp://u:p@a,b/v", "q"), queueIDOf("amqp://b/v,amqp://a/v", "q"))
-	require.NotEqual(t, queueIDOf("amqp://a:1,b:1/v", "q"), queueIDOf("amqp://c:1,d:1/v", "q"))
 }
 
 func TestCustomDialMayInterpretAHostList(t *testing.T) {

@@ -122,9 +122,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	// warnings that are logged through q.riskLogger.
 	policy := broker.PolicyIn(ctx)
 	q.riskLogger = policy.Attach(s.logger)
-	handler := broker.HandlerIn(ctx)
-	q.warnOfSharedQueue(policy, handler)
-	q.warnOfSettings(handler)
+	q.warnOfSettings(broker.HasInbox(ctx))
+	broker.ReportQueue(ctx, s.cfg.identify(q.queue))
 
 	// A rejected warning is about to fail the router's startup. Do not consume in that case: the broker
 	// would send messages that no handler receives, and their return would count toward the queue's delivery limit.

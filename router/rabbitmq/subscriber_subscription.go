@@ -34,7 +34,6 @@ type subscription struct {
 	formerConsumer formerConsumerCheck
 
 	mustCheckCompetitors bool // the handler has ordering keys, and warnOfCompetingConsumers has not run yet
-	sharesQueue          bool // an earlier subscription in this process consumes the queue
 
 	singleFetchesLeft      int  // messages still to be fetched one at a time after an undecodable message
 	routerStoresUnreadable bool // the router accepts messages that the marshaler cannot decode

@@ -581,7 +581,7 @@ func erasureReachesTheFormerName(t *testing.T, b digestBench) {
 	b.process(t, placed.withID("b").of("customer").key())
 	time.Sleep(2 * time.Millisecond) // the rows must precede the rename, and SQLite's clock counts milliseconds
 
-	_, err := storeapi.InboxOf(b.store).NameConsumer(t.Context(), renamed, consumer)
+	_, err := inboxtest.Switch(t.Context(), b.store, renamed, consumer)
 	require.NoError(t, err)
 
 	for _, e := range []inbox.Erasure{{Consumer: renamed, MessageID: "a"}, {Consumer: renamed, Tenant: "customer"}} {

@@ -255,7 +255,7 @@ func messageOfTheFormerNameIsCompared(t *testing.T, b *storedBench, send sender)
 
 	// Only rows that are older than the rename count.
 	b.update(t, "UPDATE inbox_messages SET recorded_at = "+b.longAgo())
-	_, err = inboxtest.Protocol(b).NameConsumer(t.Context(), renamed, consumer)
+	_, err = inboxtest.Switch(t.Context(), b, renamed, consumer)
 	require.NoError(t, err)
 
 	sendRenamed := accepting(func(ctx context.Context, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error) {

@@ -223,20 +223,16 @@ type Ignored interface {
 	DropIgnored(ctx context.Context, keys []inbox.Key, anyHandlerRan bool) ([]delivery.History, error)
 }
 
-// Renames are the operations for a consumer that has a former name.
+// Renames are the operations for a consumer whose rename an earlier release has recorded in a marker row.
 type Renames interface {
-	// NameConsumer records that a consumer was renamed from former to consumer. The first call stores the time of the
-	// rename, and later calls do not change it. The router calls it for consumer names that include a service name.
-	//
-	// If the former name is paused, the first call also pauses the new name. The pause of the former name stays,
-	// because an earlier release or another service may still use that name.
+	// LinkFormerName makes this store's Accept and dead hooks consult the former name too.
 	//
 	// It reports whether inbox rows may remain that were written under the former name before the rename. Use
 	// SeenFormerly to check a message against those rows.
-	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
+	LinkFormerName(ctx context.Context, consumer, former string) (rowsMayRemain bool, err error)
 
-	// SeenFormerly reports whether the key's consumer had the message under its former name, before the rename that
-	// NameConsumer recorded. Later rows with the former name are ignored, because they belong to another service.
+	// SeenFormerly reports whether the key's consumer had the message under its former name, before the
+	// rename. Later rows with the former name are ignored, because they belong to another service.
 	//
 	// A message that was processed under the former name counts as seen. A message that was only stored by Accept
 	// counts too, unless key.Claim is set, which means that a subscriber is delivering it. The original is added to firsts,

@@ -37,14 +37,6 @@ func (p *Policy) Accepting(events []string) *Policy {
 	}
 }
 
-// SharesStartup reports whether p and other record their risks together. Either may be nil.
-//
-// A warning can concern two subscribers. The code that logs it calls SharesStartup, so that the warning does not fail
-// the startup of another router.
-func (p *Policy) SharesStartup(other *Policy) bool {
-	return p != nil && other != nil && p.root() == other.root()
-}
-
 // root returns the router's policy, which holds the state of the startup.
 func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 

@@ -37,8 +37,7 @@ type Cache struct {
 	source           Source
 	querySemaphore   chan struct{} // allows one query at a time
 	last             atomic.Pointer[Snapshot]
-	refreshFailedFor atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
-	expiredAt        atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
+	refreshFailedFor atomic.Pointer[Snapshot] // the latest snapshot that [Cache.Paused] failed to replace
 }
 
 // A Snapshot is the result of one query. It must not be modified.
@@ -74,18 +73,6 @@ func NewCache(source Source) *Cache {
 
 // Last returns the latest snapshot without a query.
 func (c *Cache) Last() *Snapshot { return c.last.Load() }
-
-// Expire makes the next check of every cache in this process query its store. It also sets c.expiredAt for
-// [Cache.MayStart]. That method normally lets a paused consumer's delivery start if the consumer was seen running a few
-// seconds ago, but it ignores what was seen before c.expiredAt.
-//
-// The router calls Expire when a renamed consumer is paused under its former name. That pause may just have been copied
-// to the new name, and no handler may start before the router has read it.
-func (c *Cache) Expire() {
-	now := time.Now()
-	c.expiredAt.Store(&now)
-	expireCaches()
-}
 
 // FreshSnapshot returns a fresh snapshot, and queries the store if it has none. If the query fails,
 // it returns the previous snapshot and the error.

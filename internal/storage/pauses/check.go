@@ -91,14 +91,8 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 		return true, nil
 	}
 
-	lastRunningAt := c.Last().lastKnownRunning(name)
-	expiredAt := c.expiredAt.Load()
-
-	// The delivery may start if the consumer was seen running recently. That evidence does not count if it precedes
-	// Cache.Expire, which announces a pause that must also stop the deliveries that are already admitted.
-	recentlyRunning := time.Since(lastRunningAt) < startGracePeriod
-	runningSinceExpire := expiredAt == nil || lastRunningAt.After(*expiredAt)
-	return recentlyRunning && runningSinceExpire, nil
+	// The delivery may start if the consumer was seen running recently.
+	return time.Since(c.Last().lastKnownRunning(name)) < startGracePeriod, nil
 }
 
 // PausedInTransaction reports whether name is paused. If the snapshot is outdated, it queries the store in

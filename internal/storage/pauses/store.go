@@ -80,29 +80,6 @@ func (t *Table) Resume(ctx context.Context, name string) (changed bool, err erro
 	return changed, nil
 }
 
-// CopyPause pauses name if former is paused, with the same operator, reason and end.
-//
-// The inbox calls it when a consumer gets a new name, so that the rename does not resume the consumer.
-func (t *Table) CopyPause(ctx context.Context, former, name string) error {
-	list, now, err := t.read(ctx)
-	if err != nil {
-		return err
-	}
-
-	p, found := Find(list, former)
-	if !found || hasEnded(p, now) {
-		return nil
-	}
-
-	p.Name = name
-	if isTimed(p) {
-		p.Until = time.Now().Add(p.Until.Sub(now)) // Pause expects this process's clock
-	}
-
-	_, err = t.Pause(ctx, p)
-	return err
-}
-
 // Pauses returns the pauses that are in effect, sorted by name. It returns a [schema.VersionError] if the tables have
 // another version, so a process that obeys pauses also notices a migration.
 func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {

@@ -3,6 +3,8 @@ package registry
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
@@ -19,7 +21,7 @@ func NewTable(work *uow.UnitOfWork) *Table {
 	return &Table{db: sqlrun.New(work, "registry.sql")}
 }
 
-// Snapshot reads what [Snapshot.Check] needs. It works on a read-only database.
+// Snapshot reads what [Snapshot.Check] needs, except HasWaiting. It works on a read-only database.
 func (t *Table) Snapshot(ctx context.Context) (Snapshot, error) {
 	ctx = uow.Detach(ctx)
 
@@ -28,14 +30,20 @@ func (t *Table) Snapshot(ctx context.Context) (Snapshot, error) {
 		return Snapshot{}, err
 	}
 
-	snapshot := Snapshot{Registrations: registrations, HasInboxRows: map[string]bool{}, HasHeartbeat: map[string]bool{}}
+	snapshot := Snapshot{
+		Registrations: registrations,
+		HasInboxRows:  map[string]bool{},
+		HasHeartbeat:  map[string]bool{},
+		HasSwitched:   map[string]bool{},
+	}
 
-	withRows, err := sqlrun.Query(ctx, t.db, "with_inbox_rows", []any{rowformat.RenameMarker}, sqlrun.Column[string])
+	known, err := sqlrun.Query(ctx, t.db, "known_consumers", []any{rowformat.RenameMarker}, scanKnownConsumer)
 	if err != nil {
 		return Snapshot{}, err
 	}
-	for _, consumer := range withRows {
-		snapshot.HasInboxRows[consumer] = true
+	for _, consumer := range known {
+		snapshot.HasInboxRows[consumer.name] = consumer.hasMessage
+		snapshot.HasSwitched[consumer.name] = consumer.hasMarker
 	}
 
 	heartbeats, err := activity.NewHeartbeatTable(t.db.Work()).Read(ctx)
@@ -51,40 +59,139 @@ func (t *Table) Snapshot(ctx context.Context) (Snapshot, error) {
 	return snapshot, nil
 }
 
-// Start records a startup of router, whose handlers are own, if allow returns true. Otherwise it changes nothing.
+// A knownConsumer is a consumer that has an inbox row.
+type knownConsumer struct {
+	name                  string
+	hasMessage, hasMarker bool
+}
+
+func scanKnownConsumer(scan sqlrun.Scan) (c knownConsumer, err error) {
+	err = scan(&c.name, &c.hasMessage, &c.hasMarker)
+	return c, err
+}
+
+// A Startup is one start of a router.
+type Startup struct {
+	Router Router
+	Own    []Registration
+	// Beside lists the consumers of the process's other routers. Those can have the same program and name, and the
+	// startup does not replace them.
+	Beside []string
+}
+
+// Start records a startup if allow returns true. Otherwise it changes nothing.
 //
 // allow receives the current registrations, and can be called more than once. Routers take turns, so of two that start
 // at the same moment, the second sees the registrations of the first.
-func (t *Table) Start(ctx context.Context, router Router, own []Registration, allow func([]Registration) bool) error {
+func (t *Table) Start(ctx context.Context, startup Startup, allow func([]Registration) bool) error {
 	return t.whileLocked(ctx, func(ctx context.Context) error {
-		current, err := sqlrun.All(ctx, t.db, "read", nil, scanRegistration)
+		stored, err := sqlrun.All(ctx, t.db, "read", nil, scanRegistration)
 		if err != nil {
 			return err
 		}
-		if !allow(current) {
+		if !allow(stored) {
 			return nil
 		}
 
-		if _, err := t.db.Exec(ctx, "clear_at_start", router.Program, router.Name); err != nil {
+		if _, err := t.db.Exec(ctx, "clear_at_start", startup.Router.Program, startup.Router.Name); err != nil {
+			return err
+		}
+		if _, err := t.db.Exec(ctx, "write", registrationList(startup.toWrite(stored, time.Now()))); err != nil {
 			return err
 		}
 
-		_, err = t.db.Exec(ctx, "write", registrationList(own))
-		return err
+		return t.deleteSuperseded(ctx, startup.Own, stored)
 	})
 }
 
+// toWrite returns the registrations that the startup writes over stored.
+func (s Startup) toWrite(stored []Registration, now time.Time) []Registration {
+	written := withRecentQueues(s.Own, stored, now)
+
+	for _, r := range stored {
+		staysAtStart := r.AtStart && r.Router == s.Router && slices.Contains(s.Beside, r.Consumer)
+		if staysAtStart && !slices.ContainsFunc(written, r.hasSameKey) {
+			written = append(written, r)
+		}
+	}
+
+	return written
+}
+
+// withRecentQueues returns a copy of own, whose details also have the queues that are stored for the same key. It
+// merges a repeated key, which PostgreSQL would reject. Inbox subscribers can share a consumer and a topic.
+func withRecentQueues(own, stored []Registration, now time.Time) (merged []Registration) {
+	for _, r := range own {
+		if slices.ContainsFunc(merged, r.hasSameKey) {
+			continue
+		}
+
+		var earlier []QueueUse
+		if i := slices.IndexFunc(stored, r.hasSameKey); i >= 0 {
+			earlier = stored[i].queues()
+		}
+
+		details := *r.Details
+		details.Queues = recentUses(details.Queues, earlier, now, r.Retention)
+		r.Details = &details
+		merged = append(merged, r)
+	}
+
+	return merged
+}
+
 // Renew writes the registrations of running handlers, and then deletes every registration that has not been renewed
-// within its retention. An existing row keeps its router and AtStart, because a later startup may have set them.
+// within its retention. An existing row keeps its router, AtStart and details other than the queues, because a later
+// startup may have set them.
 func (t *Table) Renew(ctx context.Context, own []Registration) error {
 	return t.whileLocked(ctx, func(ctx context.Context) error {
-		if _, err := t.db.Exec(ctx, "renew", registrationList(own)); err != nil {
+		stored, err := sqlrun.All(ctx, t.db, "read", nil, scanRegistration)
+		if err != nil {
 			return err
 		}
 
-		_, err := t.db.Exec(ctx, "delete_expired")
-		return err
+		renewed := withRecentQueues(own, stored, time.Now())
+		for i, r := range renewed {
+			if j := slices.IndexFunc(stored, r.hasSameKey); j >= 0 && stored[j].Details != nil {
+				details := *stored[j].Details
+				details.Queues = r.Details.Queues
+				renewed[i].Details = &details
+			}
+		}
+
+		if _, err := t.db.Exec(ctx, "renew", registrationList(renewed)); err != nil {
+			return err
+		}
+		if _, err := t.db.Exec(ctx, "delete_expired"); err != nil {
+			return err
+		}
+
+		return t.deleteSuperseded(ctx, own, stored)
 	})
+}
+
+// deleteSuperseded deletes the indefinite registrations whose router or consumer now has a limited retention, once they
+// have not been renewed for that long. They would otherwise stop the purge forever.
+//
+// They cannot go sooner, because an API and a worker with one program and name can have different retentions.
+func (t *Table) deleteSuperseded(ctx context.Context, own, stored []Registration) error {
+	for _, old := range stored {
+		supersedes := func(r Registration) bool {
+			return r.Retention >= 0 && (r.Router == old.Router || r.Consumer == old.Consumer)
+		}
+
+		i := slices.IndexFunc(own, supersedes)
+		if old.Retention >= 0 || i < 0 {
+			continue
+		}
+
+		age := own[i].Retention.Microseconds()
+		if _, err := t.db.Exec(ctx, "delete_unrenewed", old.Consumer, old.Topic, old.Router.Program, age); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // Forget deletes the registrations of a consumer.
@@ -137,16 +244,20 @@ func (t *Table) whileLocked(ctx context.Context, fn func(context.Context) error)
 
 func scanRegistration(scan sqlrun.Scan) (r Registration, err error) {
 	var micros int64
-	err = scan(&r.Consumer, &r.Topic, &r.Router.Program, &r.Router.Name, &r.AtStart, &micros)
+	var details sql.NullString
+	if err := scan(&r.Consumer, &r.Topic, &r.Router.Program, &r.Router.Name, &r.AtStart, &micros, &details); err != nil {
+		return Registration{}, err
+	}
 	r.Retention = time.Duration(micros) * time.Microsecond
 
+	if details.Valid {
+		err = json.Unmarshal([]byte(details.String), &r.Details)
+	}
 	return r, err
 }
 
-// registrationList returns the argument of the statements write and renew. It omits a repeated key, which PostgreSQL
-// would reject. Inbox subscribers can share a consumer and a topic.
+// registrationList returns the argument of the statements write and renew.
 func registrationList(registrations []Registration) string {
-	type key struct{ consumer, topic string }
 	type entry struct {
 		Consumer   string `json:"consumer"`
 		Topic      string `json:"topic"`
@@ -154,29 +265,26 @@ func registrationList(registrations []Registration) string {
 		RouterName string `json:"router_name"`
 		AtStart    bool   `json:"at_start"`
 		Retention  int64  `json:"retention"`
+		Details    string `json:"details,omitempty"`
 	}
 
-	entries := []entry{}
-	listed := map[key]bool{}
-	for _, r := range registrations {
-		if listed[key{r.Consumer, r.Topic}] {
-			continue
-		}
-		listed[key{r.Consumer, r.Topic}] = true
-
-		micros := r.Retention.Microseconds()
-		if r.Retention < 0 { // -1 nanosecond would be rounded to 0
-			micros = -1
-		}
-
-		entries = append(entries, entry{
+	entries := make([]entry, len(registrations))
+	for i, r := range registrations {
+		entries[i] = entry{
 			Consumer:   r.Consumer,
 			Topic:      r.Topic,
 			Program:    r.Router.Program,
 			RouterName: r.Router.Name,
 			AtStart:    r.AtStart,
-			Retention:  micros,
-		})
+			Retention:  r.Retention.Microseconds(),
+		}
+
+		if r.Retention < 0 { // -1 nanosecond would be rounded to 0
+			entries[i].Retention = -1
+		}
+		if r.Details != nil {
+			entries[i].Details = sqlrun.JSON(r.Details)
+		}
 	}
 
 	return sqlrun.JSON(entries)

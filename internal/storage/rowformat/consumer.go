@@ -12,7 +12,7 @@ import (
 
 // The inbox deduplicates messages per consumer name. Setting Config.Service changes a handler's default name from
 // "Handler" to "Service/Handler", and the inbox would then no longer recognize the messages that were processed
-// before. A consumer therefore also has a "former" name, whose inbox rows still count.
+// before. The router rejects that rename, unless an earlier release has recorded it; see [RenameMarker].
 
 // Naming contains the inputs that determine a consumer's name.
 type Naming struct {
@@ -28,7 +28,7 @@ type Naming struct {
 }
 
 // ResolveConsumer returns the consumer's name: Explicit if set, otherwise "Service/Handler", or
-// "Handler" without a Service. Messages processed under the former name also count as duplicates.
+// "Handler" without a Service. former is the name that the same handler may have had before.
 // former is empty unless Service is set and one of these applies:
 //
 //   - Explicit is empty and NewService is false: former is "Handler".

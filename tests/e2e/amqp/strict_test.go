@@ -98,7 +98,7 @@ func TestSubscriberAcceptsAWarningAboutItsQueue(t *testing.T) {
 
 func TestEveryHandlerMustAcceptASharedQueue(t *testing.T) {
 	cfg, queue := quorumConfig(t)
-	accepts := router.SubscriberConfig{AcceptWarnings: []string{"rabbitmq_queue_shared"}}
+	accepts := router.SubscriberConfig{AcceptWarnings: []string{"queue_shared"}}
 	start := func(second router.SubscriberConfig) error {
 		r := strictRouter(t)
 		r.AddConsumerHandler("first", queue, router.Configure(newSubscriber(t, cfg), accepts), ignore)
@@ -107,7 +107,7 @@ func TestEveryHandlerMustAcceptASharedQueue(t *testing.T) {
 	}
 
 	for range 20 { // Watermill starts the handlers in random order
-		require.ErrorContains(t, start(router.SubscriberConfig{}), "rabbitmq_queue_shared")
+		require.ErrorContains(t, start(router.SubscriberConfig{}), "queue_shared")
 	}
 
 	require.NoError(t, start(accepts))
@@ -133,7 +133,6 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	addCommandHandler(t, r, queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { return nil })
 	err := r.Run(ctx)
 	require.ErrorContains(t, err, "rabbitmq_default_delivery_limit")
-	require.ErrorContains(t, err, "rabbitmq_queue_shared")
 
 	delivery, found, err := channel.Get(queue, true)
 	require.NoError(t, err)
@@ -160,7 +159,7 @@ func TestA27_SharedQueueIsRejectedOnlyForDifferentConsumers(t *testing.T) {
 		r.AddConsumerHandler("shipping", queue, newSubscriber(t, cfg), ignore)
 		addCommandHandler(t, r, queue, newSubscriber(t, cfg), ignore)
 
-		require.ErrorContains(t, startupError(t, r), "rejects rabbitmq_queue_shared")
+		require.ErrorContains(t, startupError(t, r), "rejects queue_shared")
 	})
 
 	t.Run("workers without an inbox", func(t *testing.T) {
@@ -185,7 +184,7 @@ func TestA27_SharedQueueIsRejectedOnlyForDifferentConsumers(t *testing.T) {
 		}
 		queue := topic()
 
-		require.ErrorContains(t, start(router.On, queue, queue), "rejects rabbitmq_queue_shared")
+		require.ErrorContains(t, start(router.On, queue, queue), "rejects queue_shared")
 		require.NoError(t, start(router.Off, queue, queue))
 		require.NoError(t, start(router.On, queue, topic()))
 	})
@@ -200,6 +199,6 @@ func TestA27_SharedQueueIsRejectedOnlyForDifferentConsumers(t *testing.T) {
 		testutil.Run(t, withHandler("billing"))
 
 		require.NoError(t, startupError(t, withHandler("billing")), "a replica")
-		require.ErrorContains(t, startupError(t, withHandler("shipping")), "rejects rabbitmq_queue_shared")
+		require.ErrorContains(t, startupError(t, withHandler("shipping")), "rejects queue_shared")
 	})
 }

@@ -49,7 +49,7 @@ func cleanStops(t *testing.T, name string) {
 
 	s.finish()
 	assert.Zero(t, s.log.Count("info", "WARNING")+s.log.Count("error", "WARNING")-
-		s.log.Count("error", "event=database_can_lose_messages")-s.log.Count("error", "subscriptions share this queue"),
+		s.log.Count("error", "event=database_can_lose_messages"),
 		"the documented setup causes a warning")
 }
 

@@ -58,9 +58,10 @@ func TestMistakesAreRejected(t *testing.T) {
 			starts(newService("mail", shop("a@t").as("mail"))),
 		},
 
-		"removed Service":                {starts(service("shop", shop("a@t"))), rejected(renamed, shop("a@t"))},
-		"rename in a service once new":   {starts(newService("mail", shop("a@t"))), rejected(renamed, newService("mail", shop("b@t")))},
-		"Service beside unprefixed rows": {starts(shop("a@t")), rejected("service_has_unprefixed_rows", service("mail", shop("a@t")))},
+		"removed Service":                   {starts(service("shop", shop("a@t"))), rejected(renamed, shop("a@t"))},
+		"rename in a service once new":      {starts(newService("mail", shop("a@t"))), rejected(renamed, newService("mail", shop("b@t")))},
+		"Service beside unprefixed rows":    {starts(shop("a@t")), rejected(renamed, service("mail", shop("a@t")))},
+		"Service renamed beside NewService": {starts(newService("billing", shop("a@t"))), rejected(renamed, newService("finance", shop("a@t")))},
 	})
 }
 
@@ -91,14 +92,11 @@ func TestCorrectProgramsStart(t *testing.T) {
 		"test packages and the service": {starts(shop("a@t")), starts(shop("a@t").as("x.test")), starts(shop("a@t").as("y.test"))},
 		"tests that leave no rows":      {{program: shop("a@t").as("x.test"), idle: true}, starts(shop("b@t").as("x.test"))},
 
-		"built from a list of files": {starts(shop("a@t")), starts(shop("a@t").as("command-line-arguments"))},
-		"new service in one binary":  {starts(service("shop", shop("a@t"))), starts(newService("mail", shop("a@t")))},
-		"accepted former names": {
-			starts(shop("a@t", "b@t")),
-			starts(accepting("service_has_unprefixed_rows", service("shop", shop("a@t", "b@t", "c@t")))),
-		},
-		"accepted rename":      {starts(shop("a@t")), starts(accepting(renamed, shop("b@t")))},
-		"accepted shared name": {starts(shop("a@t")), starts(accepting(shared, shop("a@t").as("mail")))},
+		"built from a list of files":     {starts(shop("a@t")), starts(shop("a@t").as("command-line-arguments"))},
+		"Service with the old consumers": {starts(shop("a@t", "b@t")), starts(service("shop", shop("=a@t", "=b@t", "c@t")))},
+		"confirmed program starts first": {starts(shop("=a@t").as("worker")), starts(shop("a@t"))},
+		"accepted rename":                {starts(shop("a@t")), starts(accepting(renamed, shop("b@t")))},
+		"accepted shared name":           {starts(shop("a@t")), starts(accepting(shared, shop("a@t").as("mail")))},
 	})
 }
 
@@ -107,9 +105,14 @@ func TestAmbiguousProgramsNeedOneSetting(t *testing.T) {
 	runDeployments(t, map[string][]deployment{
 		"unrelated replacement":         {starts(shop("a@t")), rejected(renamed, shop("b@t")), starts(shop("=b@t"))},
 		"unnamed routers of one binary": {starts(shop("a@t")), rejected(renamed, shop("b@t")), starts(named("second", shop("b@t")))},
-		"per-pod handler names":         {starts(shop("pod1@t")), rejected(renamed, shop("pod2@t"))},
-		"tests that leave rows":         {starts(shop("a@t").as("x.test")), rejected(renamed, shop("b@t").as("x.test"))},
-		"moved main package":            {starts(shop("a@t")), rejected(shared, shop("a@t").as("shop/v2")), starts(shop("=a@t").as("shop/v2"))},
+		"new service in one binary": {
+			starts(service("shop", shop("a@t"))),
+			rejected(renamed, newService("mail", shop("a@t"))),
+			starts(shop("a@t").with(router.Config{Name: "mail", Service: "mail", NewService: true})),
+		},
+		"per-pod handler names": {starts(shop("pod1@t")), rejected(renamed, shop("pod2@t"))},
+		"tests that leave rows": {starts(shop("a@t").as("x.test")), rejected(renamed, shop("b@t").as("x.test"))},
+		"moved main package":    {starts(shop("a@t")), rejected(shared, shop("a@t").as("shop/v2")), starts(shop("=a@t").as("shop/v2"))},
 		"two binaries, one handler": {
 			earlierRelease(shop("a@t")),
 			earlierRelease(shop("a@t").as("worker")),

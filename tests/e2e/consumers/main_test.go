@@ -99,6 +99,7 @@ func (p program) with(config router.Config) program {
 type process struct {
 	path     string
 	router   *router.Router
+	work     *uow.UnitOfWork
 	log      *testlog.Logger
 	queues   []*fake.Queue
 	running  *testutil.RunningRouter // nil if the startup has failed
@@ -118,7 +119,7 @@ func (d database) newProcess(t *testing.T, p program) *process {
 	r, err := router.New(p.config, log)
 	require.NoError(t, err)
 
-	created := &process{path: p.path, router: r, log: log}
+	created := &process{path: p.path, router: r, work: p.config.Inbox.UnitOfWork(), log: log}
 	for _, handler := range p.handlers {
 		created.add(handler)
 	}

@@ -115,6 +115,21 @@ func TestRestartLowersTheRetention(t *testing.T) {
 	})
 }
 
+func TestIndefiniteRetentionEndsAfterAChangeOfTopic(t *testing.T) {
+	onSQL(t, func(t *testing.T, d database) {
+		require.NoError(t, d.run(t, shop("billing@t").with(retaining(-1))))
+		d.age(t, "inbox_messages", "recorded_at", 60*day)
+
+		require.NoError(t, d.run(t, shop("billing@u")))
+		require.Len(t, d.registrations(t), 2, "the first may be another role's")
+
+		d.age(t, "inbox_schema_consumers", "seen_at", 60*day)
+		d.start(t, shop("billing@u").with(purging(router.Retention{})))
+
+		testutil.EventuallyEqual(t, "the inbox rows", 1, func() int { return d.count(t, "inbox_messages") })
+	})
+}
+
 func TestRouterThatPurgesNothingRenewsItsRegistrations(t *testing.T) {
 	onSQL(t, func(t *testing.T, d database) {
 		d.start(t, shop("billing@t").with(purging(router.Retention{Processed: -1, Stored: -1, Dead: -1})))
@@ -128,8 +143,11 @@ func TestRouterThatPurgesNothingRenewsItsRegistrations(t *testing.T) {
 
 func TestOldReplicaDoesNotUndoALaterStartup(t *testing.T) {
 	onSQL(t, func(t *testing.T, d database) {
-		d.start(t, shop("a@t", "b@t").with(purging(router.Retention{})))
-		require.NoError(t, d.run(t, shop("a@t")))
+		d.start(t, shop("a@t", "b@t").with(purging(router.Retention{}))).handleOneEach(t)
+
+		// This is the effect of a startup without b in another process.
+		_, err := d.Exec("UPDATE inbox_schema_consumers SET at_start = false WHERE consumer = 'b'")
+		require.NoError(t, err)
 
 		d.age(t, "inbox_schema_consumers", "seen_at", day)
 		testutil.Eventually(t, "a renewal", func() bool {

@@ -26,7 +26,7 @@ func TestRejectionShowsTheSetting(t *testing.T) {
 		require.NoError(t, d.run(t, shop("billing@orders")))
 
 		err := d.run(t, shop("book-order@orders"))
-		require.ErrorContains(t, err, `keep the old consumer with router.Configure(subscriber, router.SubscriberConfig{Consumer: "billing"})`)
+		require.ErrorContains(t, err, `use that consumer with router.Configure(subscriber, router.SubscriberConfig{Consumer: "billing"})`)
 
 		err = d.run(t, shop("billing@orders").as("example.com/shipping"))
 		require.ErrorContains(t, err, `other_program="example.com/shop"`)

@@ -268,7 +268,7 @@ func TestF9_ForgetReportsTheRecordsOfAFormerName(t *testing.T) {
 		former.accept("canceled", "", time.Hour)
 		former.cancel(ctx, "canceled", true, inbox.StateCanceled)
 		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
-		_, err := inboxtest.Protocol(store).NameConsumer(ctx, current.consumer, former.consumer)
+		_, err := inboxtest.Switch(ctx, store, current.consumer, former.consumer)
 		require.NoError(t, err)
 
 		current.redeliver("new")

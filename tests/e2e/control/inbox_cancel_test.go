@@ -280,7 +280,7 @@ func TestF3_F5_InboxFormerNames(t *testing.T) {
 		old.bury("dead")
 		time.Sleep(2 * time.Millisecond) // SQLite's clock counts milliseconds
 		store := s.inbox.(*inboxstore.Store)
-		_, err := inboxtest.Protocol(inboxstore.New(s.work)).NameConsumer(ctx, renamed.consumer, old.consumer)
+		_, err := inboxtest.Switch(ctx, inboxstore.New(s.work), renamed.consumer, old.consumer)
 		require.NoError(t, err)
 
 		requireSkipped := func(id string, want bool) {

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -130,11 +131,12 @@ func TestF1_RenamedConsumerSkipsItsDuplicatesAfterAPause(t *testing.T) {
 		runs.await(t, 1)
 		old.stop()
 		time.Sleep(10 * time.Millisecond) // only rows from before the rename count
+		require.NoError(t, inboxtest.RecordSwitch(t.Context(), s.work, "shop/billing"))
 
 		_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "shop/billing"})
 		require.NoError(t, err)
 
-		startPauseRouterWith(t, router.Config{Inbox: s.inbox, Service: "shop", AcceptWarnings: []string{"service_has_unprefixed_rows"}}, add)
+		startPauseRouterWith(t, router.Config{Inbox: s.inbox, Service: "shop"}, add)
 		broker.Send("a", "b")
 		testutil.EventuallyEqual(t, "the acks", 3, broker.Acks)
 		require.Equal(t, []string{"a"}, runs.list())

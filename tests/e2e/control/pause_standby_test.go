@@ -33,7 +33,7 @@ func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 
 			var runs pauseRuns
 			start := func(consumer string) {
-				cfg := router.Config{Inbox: s.inbox, AcceptWarnings: []string{"rabbitmq_queue_shared"}}
+				cfg := router.Config{Inbox: s.inbox, AcceptWarnings: []string{"queue_shared"}}
 				startPauseRouterWith(t, cfg, func(r *router.Router) {
 					r.AddConsumerHandler(consumer, q.name, q.subscriber(t, inFlight), func(msg *message.Message) error {
 						time.Sleep(20 * time.Millisecond) // keeps a backlog until the pause

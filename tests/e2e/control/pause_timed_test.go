@@ -26,7 +26,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -152,10 +151,6 @@ func TestF1_EndedPauseIsNoPause(t *testing.T) {
 			p := onlyPause(t, s.inbox)
 			require.WithinDuration(t, p.Since.Add(10*time.Minute), p.Until, time.Minute)
 		},
-		"a rename": func(t *testing.T, s stores) {
-			renameBilling(t, s)
-			require.Empty(t, pausedNames(t, s.inbox))
-		},
 		"Pauses": func(t *testing.T, s stores) { require.Empty(t, pausedNames(t, s.inbox)) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -166,24 +161,6 @@ func TestF1_EndedPauseIsNoPause(t *testing.T) {
 			})
 		})
 	}
-}
-
-func renameBilling(t *testing.T, s stores) {
-	_, err := inboxtest.Protocol(s.inbox).NameConsumer(t.Context(), "shop/billing", "billing")
-	require.NoError(t, err)
-}
-
-func TestF1_AddingServiceKeepsTheEnd(t *testing.T) {
-	onSQL(t, func(t *testing.T, s stores) {
-		pauseFor(t, s.inbox, time.Hour, "")
-
-		renameBilling(t, s)
-
-		list, err := s.inbox.Pauses(t.Context())
-		require.NoError(t, err)
-		require.Len(t, list, 2)
-		require.WithinDuration(t, list[0].Until, list[1].Until, time.Minute)
-	})
 }
 
 func TestF1_F2_TimedPauseEndsAndIsDeleted(t *testing.T) {

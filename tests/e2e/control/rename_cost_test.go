@@ -82,11 +82,11 @@ func renameCostAnalyze(t *testing.T, d *harness.Database, table string) {
 	renameCostExec(t, d, map[bool]string{true: "ANALYZE TABLE ", false: "ANALYZE "}[d.Engine == "mariadb"]+table)
 }
 
-func TestA6_NamingAConsumerDoesNotScanTheInbox(t *testing.T) {
+func TestA6_LinkingAFormerNameDoesNotScanTheInbox(t *testing.T) {
 	renameCostDatabases(t, func(t *testing.T, d *harness.Database) {
 		store := inboxstore.New(storesOf(d).work)
 		name := func(former string) bool {
-			kept, err := inboxtest.Protocol(store).NameConsumer(t.Context(), "shop/"+former, former)
+			kept, err := inboxtest.Switch(t.Context(), store, "shop/"+former, former)
 			require.NoError(t, err)
 			return kept
 		}

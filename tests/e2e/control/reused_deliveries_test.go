@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -362,7 +363,8 @@ func TestConflictUnderTheFormerNameBecomesDead(t *testing.T) {
 		c.deliver(placedOrder)
 
 		c.router.Service = "shop"
-		c.router.AcceptWarnings = append(c.router.AcceptWarnings, "service_has_unprefixed_rows")
+		time.Sleep(2 * time.Millisecond) // only rows from before the switch count
+		require.NoError(t, inboxtest.RecordSwitch(t.Context(), s.work, "shop/billing"))
 		c.restart()
 		c.deliver(append([]sameID{placedOrder, reencodedOrder}, otherOrders...)...)
 

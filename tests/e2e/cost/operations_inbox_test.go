@@ -73,8 +73,8 @@ var inboxOperations = []operation{
 	{"inbox: renamed consumer", func(ctx context.Context, f *fixture) {
 		key := f.key()
 		key.Consumer = key.MessageID + "/" + subject.consumer
-		equal(true, must(inboxtest.Protocol(f.in).NameConsumer(ctx, key.Consumer, subject.consumer)))
-		equal(false, must(inboxtest.Protocol(f.in).NameConsumer(ctx, subject.consumer, "billing")))
+		equal(true, must(inboxtest.Protocol(f.in).LinkFormerName(ctx, key.Consumer, subject.consumer)))
+		equal(false, must(inboxtest.Protocol(f.in).LinkFormerName(ctx, subject.consumer, "billing")))
 		equal(false, must(inboxtest.Protocol(f.in).SeenFormerly(ctx, key, subject.consumer, nil)))
 	}},
 	{"inbox: lease", func(ctx context.Context, f *fixture) {

@@ -18,11 +18,15 @@ var registryOperations = []operation{
 		table := registry.NewTable(f.work)
 		router := registry.NewRouter("example.com/shop", "")
 		own := []registry.Registration{router.Registration(subject.consumer, subject.topic, day)}
+		own[0].Details = registry.NewDetails(subject.consumer, false, nil, nil)
+		indefinite := router.Registration(subject.consumer, "former topic", -1)
+		indefinite.Details = own[0].Details
 
 		equal(true, must(table.Snapshot(ctx)).HasInboxRows[subject.consumer])
-		check(table.Start(ctx, router, own, func([]registry.Registration) bool { return true }))
-		check(table.Renew(ctx, own))
+		check(table.Start(ctx, registry.Startup{Router: router, Own: own}, func([]registry.Registration) bool { return true }))
 		equal(day, must(table.Longest(ctx)).Retention)
+		check(table.Renew(ctx, append(own, indefinite)))
+		check(table.Renew(ctx, own))
 		check(table.Forget(ctx, subject.consumer))
 	}},
 	{"purge the dead messages of one consumer", func(ctx context.Context, f *fixture) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -296,11 +297,15 @@ func (r *run) disturb(s step) {
 		}
 
 	case setService:
-		// The router cannot move stored messages, which may belong to another service. Its warning asks to keep the name.
+		// The consumer keeps its name, unless an earlier release has switched it. That left stored messages behind.
 		r.check(r.stop())
 		if r.deployment.service == "" {
 			pending, dead := r.backlog()
-			r.deployment.fixedConsumer = r.deployment.fixedConsumer || pending+dead > 0
+			r.deployment.fixedConsumer = r.deployment.fixedConsumer || pending+dead > 0 || r.paused
+		}
+		if !r.deployment.fixedConsumer {
+			time.Sleep(time.Millisecond) // only rows from before the switch count
+			r.check(inboxtest.RecordSwitch(r.ctx, r.inbox.UnitOfWork(), s.service+"/"+handlerName))
 		}
 
 		r.deployment.service = s.service

@@ -150,7 +150,7 @@ func TestA27_AddingAServiceReportsWaitingJobs(t *testing.T) {
 
 		prefixed := s.newRouter()
 		jobs.Add(prefixed, "ship", s.ship, jobs.Config{})
-		require.ErrorContains(t, startupError(t, prefixed), "backlog_under_former_name")
+		require.ErrorContains(t, startupError(t, prefixed), `jobs.Config{Consumer: "ship"}`)
 
 		keepsName := s.newRouter()
 		jobs.Add(keepsName, "ship", s.ship, jobs.Config{Consumer: "ship"})

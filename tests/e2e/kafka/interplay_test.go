@@ -305,7 +305,7 @@ func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
 	subscriber := s.native()
 	r.AddConsumerHandler("billing", s.Name, subscriber, succeed)
 	r.AddConsumerHandler("shipping", s.Name, subscriber, succeed)
-	require.ErrorContains(t, r.Run(ctx), "its own ConsumerGroup")
+	require.ErrorContains(t, r.Run(ctx), "rejects queue_shared")
 
 	r = s.newRouter(router.Config{Strict: true})
 	ownContext := fake.WithContext(s.native(), func(context.Context) context.Context { return context.Background() })

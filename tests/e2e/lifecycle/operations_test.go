@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -348,7 +349,9 @@ func (m *machine) awaitEmptyOutbox() {
 func awaitClockTick() { time.Sleep(1100 * time.Microsecond) }
 
 func (m *machine) restart(t *rapid.T) call {
-	setService := !m.cfg.Service && !m.cfg.Chain && oneIn(t, 2)
+	// The model's switch does not copy a pause to the new name.
+	isPaused := slices.ContainsFunc(m.cfg.consumers(), func(name string) bool { return m.model.paused[name] })
+	setService := !m.cfg.Service && !m.cfg.Chain && oneIn(t, 2) && !isPaused
 	m.logf("restart (set Service: %t)", setService)
 
 	return func() error {
@@ -360,17 +363,20 @@ func (m *machine) restart(t *rapid.T) call {
 	}
 }
 
-// startWithService requires that messages stored under the bare name stay visible there.
+// startWithService switches the consumers as an earlier release has. It requires that messages stored under the bare
+// name stay visible there.
 func (m *machine) startWithService() error {
 	former := m.cfg
 	m.cfg.Service = true
 	awaitClockTick()
 
-	if err := m.sys.start(); err != nil || m.cfg.InboxSubscriber { // a subscriber's consumer keeps its name
-		return err
+	if !m.cfg.InboxSubscriber {
+		for _, consumer := range m.cfg.consumers() {
+			m.must(inboxtest.RecordSwitch(m.ctx, m.sys.inbox.UnitOfWork(), consumer))
+		}
 	}
 
-	if err := m.renamePauses(former); err != nil {
+	if err := m.sys.start(); err != nil || m.cfg.InboxSubscriber { // a subscriber's consumer keeps its name
 		return err
 	}
 

@@ -82,27 +82,6 @@ func (m *machine) resumeConsumer(name string) call {
 	return func() error { return m.setPause(m.sys.inbox, name, true, false) }
 }
 
-// renamePauses expects each pause to continue under the consumer's new name. It ends the pause of the former name, which must
-// still exist and must not affect the new name.
-func (m *machine) renamePauses(former config) error {
-	for _, topic := range m.cfg.Topics {
-		if name := former.consumer(topic); m.model.paused[name] {
-			delete(m.model.paused, name)
-			m.model.paused[m.cfg.consumer(topic)] = true
-			if end, timed := m.model.pauseEnds[name]; timed {
-				delete(m.model.pauseEnds, name)
-				m.model.pauseEnds[m.cfg.consumer(topic)] = end
-			}
-
-			if err := m.setPause(m.sys.inbox, name, true, false); err != nil {
-				return err
-			}
-		}
-	}
-
-	return nil
-}
-
 // pauseOutput pauses the topic of the handlers' output, and then sends a message.
 func (m *machine) pauseOutput(t *rapid.T) call {
 	m.logf("pause the output")

@@ -150,10 +150,15 @@ func (a *app) subscriber() *inboxstore.Subscriber {
 	return s
 }
 
-// addService sets Config.Service, and declares that the rows without its prefix are this service's own.
+// addService sets Config.Service, and records the switch of the handler "billing" as an earlier release has.
 func (a *app) addService(name string) {
 	a.cfg.Service = name
-	a.cfg.AcceptWarnings = append(a.cfg.AcceptWarnings, "service_has_unprefixed_rows")
+	a.recordSwitch(name + "/billing")
+}
+
+func (a *app) recordSwitch(consumer string) {
+	a.tick()
+	require.NoError(a.t, inboxtest.RecordSwitch(a.t.Context(), a.store.UnitOfWork(), consumer))
 }
 
 // run starts a router. [app.stop] stops it by canceling its context.

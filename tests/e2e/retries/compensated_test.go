@@ -333,7 +333,7 @@ func TestB14_CompensatedMessageOfTheFormerNameIsSkipped(t *testing.T) {
 		a.stop()
 		a.tick()
 
-		a.cfg.Service = "shop"
+		a.addService("shop")
 		a.start().send(msg("a"), keyed("twin"))
 
 		a.awaitSkips(2, dead)

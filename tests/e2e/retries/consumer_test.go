@@ -36,7 +36,7 @@ func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
 		a.addService("shop")
 		a.start()
 		testutil.EventuallyEqual(t, "the warning", 1, func() int {
-			return a.log.Count("error", "event=backlog_under_former_name")
+			return a.log.Count("info", "event=backlog_without_handler")
 		}, beforeDeadline)
 
 		a.stop()
@@ -99,33 +99,15 @@ func TestB1_B12_AcceptRecognizesTheFormerName(t *testing.T) {
 func TestA1_B12_ReturnToTheBareNameAddsNoEffect(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("a"), pause)
-		a.cfg.Service = "shop"
+		a.addService("shop")
 		a.start().send(msg("a"))
 		a.stop()
-		a.tick()
+		a.recordSwitch("billing")
 		a.sub.Consumer = "billing"
 		a.start()
 
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())
-	}, "postgres")
-}
-
-func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
-	onEngines(t, func(t *testing.T, a *app) {
-		unnamed := a.start()
-		a.cfg.Service = "shop"
-		r := a.newRouter()
-		named := newBroker(t)
-		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
-		a.run(r)
-		r.AddConsumerHandler("billing", "orders", named, a.handler)
-		require.NoError(t, r.RunHandlers(t.Context()))
-		unnamed.send(withPayload("a", "unnamed"))
-		a.tick()
-
-		named.send(withPayload("a", "named"))
-		require.Equal(t, []string{"unnamed", "named"}, a.finish())
 	}, "postgres")
 }
 
@@ -169,8 +151,10 @@ func TestB7_PurgeKeepsAnIDThatIsStoredUnderTheFormerName(t *testing.T) {
 				a.fail(b, msg("waiting"))
 				a.stop()
 				a.cfg.Service = service
+				a.recordSwitch(service + "/" + handler)
 				a.startHandler(handler, "orders").send(msg("dead"), msg("waiting"), msg("purged"))
 				a.stop()
+				a.recordSwitch(handler)
 				a.purge()
 				a.sub.Consumer = handler
 				a.consumer = handler

@@ -130,7 +130,7 @@ func TestB14_HookCommitsOnceForLongAndFormerNames(t *testing.T) {
 		a.start().send(msg("a"))
 		a.stop()
 		a.tick()
-		a.cfg.Service = "shop"
+		a.addService("shop")
 		a.start().send(msg("a"), msg("b"))
 
 		for _, last := range []string{"1", "2"} {

@@ -32,7 +32,7 @@ func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 			{"renamed", "", "delivery", "orders", router.On, []string{noHandler, "consumer=shipping", "waiting=1"}, 1},
 			{"inbox off", "", "shipping", "orders", router.Off, []string{noHandler, "consumer=shipping"}, 1},
 			{"other topic", "", "billing", "refunds", router.On, []string{noHandler, "consumer=billing", "topic=orders", "dead=1"}, 1},
-			{"service named", "shop", "billing", "orders", router.On, []string{"WARNING: messages wait", "consumer=shop/billing", "dead=1"}, 1},
+			{"service named", "shop", "billing", "orders", router.On, []string{noHandler, "consumer=billing", "dead=1"}, 1},
 		} {
 			a.log = testlog.New()
 			a.cfg.Service = c.service

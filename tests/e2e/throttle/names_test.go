@@ -3,7 +3,6 @@
 package throttle
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -90,59 +88,31 @@ func TestB18_IntakeIsNotAFormerName(t *testing.T) {
 				s.awaitRows(2, "shop_stored")
 
 				if c.recorded { // by an earlier release
-					_, err := inboxtest.Protocol(s.inbox).NameConsumer(t.Context(), c.target, otherName[c.target])
+					_, err := inboxtest.Switch(t.Context(), s.inbox, c.target, otherName[c.target])
 					require.NoError(t, err)
 				}
 
 				s.runService(cfg, s.throttledAs(bareName, c.target))
 				s.awaitDrained()
 				require.ElementsMatch(t, []string{"m0", "m1"}, s.started())
-				require.Equal(t, !c.recorded, s.log.Has("error", "throttle_former_name_ignored"))
 			})
 		})
 	}
 }
 
-func TestB18_PauseOfTheIntakeIsNotCopied(t *testing.T) {
-	for _, c := range []struct {
-		target               string
-		newService, together bool
-	}{{bareName, true, true}, {bareName, false, true}, {bareName, false, false}, {prefixedName, false, true}, {prefixedName, true, false}} {
-		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			s := newSite(t, dialect.SQLite)
-			_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: otherName[c.target]})
-			require.NoError(t, err)
-
-			handlers := []addHandler{s.throttledAs(bareName, c.target)}
-			if c.together {
-				handlers = append(handlers, intakeAs("intake", otherName[c.target], c.target))
-			}
-
-			s.runService(router.Config{Service: "pay", NewService: c.newService}, handlers...)
-			require.Equal(t, 1, s.count("inbox_schema_pauses"))
-		})
-	}
-}
-
 func TestB18_ThrottledConsumerKeepsItsFormerName(t *testing.T) {
-	for _, c := range []struct {
-		name, explicit string
-		renamedEarlier bool
-	}{{prefixedName, "", true}, {prefixedName, "", false}, {bareName, bareName, true}} {
-		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+	for _, name := range []string{prefixedName, bareName} {
+		t.Run(name, func(t *testing.T) {
 			onEachDatabase(t, func(t *testing.T, s *site) {
-				stop := s.runService(router.Config{}, s.unthrottledAs(otherName[c.name]))
-				s.processAs(otherName[c.name], 1)
+				stop := s.runService(router.Config{}, s.unthrottledAs(otherName[name]))
+				s.processAs(otherName[name], 1)
 				stop()
+				time.Sleep(2 * time.Millisecond) // only rows from before the switch count
+				require.NoError(t, inboxtest.RecordSwitch(t.Context(), s.inbox.UnitOfWork(), name))
 
-				if c.renamedEarlier {
-					renamed := router.Config{Service: "pay", AcceptWarnings: []string{"service_has_unprefixed_rows"}}
-					s.runService(renamed, s.unthrottledAs(c.explicit))()
-				}
-
-				accepted := []string{"database_can_lose_messages", "service_has_unprefixed_rows"}
-				s.runService(router.Config{Service: "pay", Strict: true, AcceptWarnings: accepted}, s.throttledAs(bareName, c.name))
-				s.processAs(c.name, 2)
+				accepted := []string{"database_can_lose_messages"}
+				s.runService(router.Config{Service: "pay", Strict: true, AcceptWarnings: accepted}, s.throttledAs(bareName, name))
+				s.processAs(name, 2)
 				require.Equal(t, []string{"m0", "m1"}, s.started())
 			})
 		})
@@ -157,28 +127,6 @@ func TestB18_TargetUnderTheIntakesBareNameIsNotAnotherService(t *testing.T) {
 	stop()
 	s.runService(cfg, s.throttledAs("send", bareName), intakeAs(bareName, "", bareName, "m0", "m1"))
 	require.Equal(t, []string{"m0", "m1"}, s.awaitStarts(2))
-	require.NotContains(t, s.log.String(), "service_has_unprefixed_rows")
-}
-
-// The rows may belong to another service, whose messages the throttled consumer would then skip as duplicates.
-func TestB18_UnprefixedRowsFailTheStartupOfAThrottledConsumer(t *testing.T) {
-	s := newSite(t, dialect.SQLite)
-	stop := s.runService(router.Config{}, s.unthrottledAs(bareName))
-	s.processAs(bareName, 1)
-	stop()
-
-	store := s.newInbox()
-	r, err := router.New(router.Config{Inbox: store, Service: "pay"}, s.log)
-	require.NoError(t, err)
-	s.throttledAs(bareName, prefixedName)(r, store)
-
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	require.ErrorContains(t, r.Run(ctx), "service_has_unprefixed_rows")
-
-	s.runService(router.Config{Service: "pay", NewService: true}, s.throttledAs(bareName, prefixedName))
-	s.processAs(prefixedName, 1)
-	require.Equal(t, []string{"m0", "m0"}, s.started(), "each service handles the message")
 }
 
 func TestB18_IntakeUnderTheFormerNameIsNotAnotherService(t *testing.T) {
@@ -186,7 +134,7 @@ func TestB18_IntakeUnderTheFormerNameIsNotAnotherService(t *testing.T) {
 	stop := s.runService(router.Config{}, s.unthrottledAs(bareName))
 	s.processAs(bareName, 1)
 	stop()
-	_, err := inboxtest.Protocol(s.inbox).NameConsumer(t.Context(), prefixedName, bareName)
+	_, err := inboxtest.Switch(t.Context(), s.inbox, prefixedName, bareName)
 	require.NoError(t, err)
 
 	s.runService(router.Config{Service: "pay"}, s.throttledAs(bareName, prefixedName), intakeAs("intake", bareName, prefixedName, "m1"))

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -35,6 +37,12 @@ func Fill(t require.TestingT, work *uow.UnitOfWork) {
 	defer unnamed.stop()
 	unnamed.send(beforeRename)
 	unnamed.stop()
+
+	// The dumps of earlier releases have this switch, which the router no longer begins.
+	time.Sleep(2 * time.Millisecond)
+	for _, handler := range []string{"billing", "shipping"} {
+		require.NoError(t, inboxtest.RecordSwitch(ctx, work, serviceName+"/"+handler))
+	}
 
 	s := start(t, work, serviceName, handle)
 	defer s.stop()

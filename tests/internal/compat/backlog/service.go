@@ -43,8 +43,6 @@ func start(t require.TestingT, work *uow.UnitOfWork, name string, handle message
 	s := &service{t: t, store: inboxstore.New(work), topics: map[string]subscription{"orders": make(subscription), "parcels": make(subscription)}}
 	r, err := router.New(router.Config{
 		Inbox: s.store, Service: name, Accepted: inboxstore.SubscriberConfig{Poll: 100 * time.Millisecond},
-		// Fill starts the service without a name first.
-		AcceptWarnings: []string{"service_has_unprefixed_rows"},
 		// The backoff outlasts the test, so only RetryNow triggers a retry.
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour, time.Hour}, Aside: router.On},
 	}, nil)
