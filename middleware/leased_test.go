@@ -101,6 +101,21 @@ func TestA15_FailureFreesTheMessage(t *testing.T) {
 	})
 }
 
+// A15: another delivery may be handling the message, so the failure must not count against it.
+func TestA15_FailureAfterALostLeaseIsTransient(t *testing.T) {
+	b := newBench(t)
+	handler := b.withLease(withoutOutput(func(*message.Message) error {
+		_, err := b.db.Exec("DELETE FROM inbox_messages")
+		require.NoError(t, err)
+		return errPlanned
+	}))
+
+	err := call(t, handler, "m1")
+
+	require.ErrorIs(t, err, inbox.ErrLeaseLost)
+	require.True(t, inbox.Transient(err))
+}
+
 // A15, A4: a delivery of a leased message waits, at most until the lease expires, and then returns ErrInFlight.
 // The first delivery after the expiry takes over.
 func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {

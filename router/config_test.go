@@ -49,6 +49,17 @@ func TestD4_EveryFaultAtOnce(t *testing.T) {
 	}
 }
 
+func TestA14_RetentionMustExceedTheHorizon(t *testing.T) {
+	b := prepareBench(t, func(c *router.Config) {
+		c.Retry.Horizon = 48 * time.Hour
+		c.Retention.Processed = 48 * time.Hour
+	})
+
+	_, err := router.New(b.cfg, nil)
+
+	require.ErrorContains(t, err, "must be longer than Retry.Horizon")
+}
+
 func TestD4_NilDatabaseAndUnknownDialect(t *testing.T) {
 	t.Run("nil database and unknown dialect", func(t *testing.T) {
 		work := uow.New(uow.SQLX(nil), dialect.Dialect{})
