@@ -67,7 +67,8 @@ func (a consumerAdvice) remedy() string {
 			"give it its own Consumer")
 
 	case registry.RenamedWithWaiting:
-		bothNames := fmt.Sprintf("jobs already wait under its new name. Add the job under both names until those of %q have run", other)
+		bothNames := fmt.Sprintf("jobs already wait under both names, so add the job a second time, under another name and with %s, "+
+			"until that consumer's jobs have run (an ID that has run under one name can run again under the other)", a.setting(other))
 		return a.ask(fmt.Sprintf("as %q", other), bothNames, a.confirmNew())
 
 	default:
@@ -146,6 +147,9 @@ func (a consumerAdvice) confirmNew() string {
 func (a consumerAdvice) confirmService() string {
 	if a.own.Details.IsExplicit {
 		return "accept this event"
+	}
+	if a.problem.RouterHasRun {
+		return a.confirmNew() + a.ownQueue()
 	}
 	return "set router.Config.NewService" + a.ownQueue()
 }

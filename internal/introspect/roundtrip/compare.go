@@ -63,6 +63,11 @@ func (c comparison) findInOwnEncoding(sent, got reflect.Value) (path string, cha
 		return "", !sent.Equal(got)
 	}
 
+	// An encoder can add something that varies, such as the time.
+	if reflect.DeepEqual(sent.Interface(), got.Interface()) {
+		return "", false
+	}
+
 	// Other types can have several forms of one value, as a time or a decimal has.
 	if !haveSameJSON(sent, got) {
 		return "", true

@@ -46,8 +46,8 @@ type Problem struct {
 	Consumer, Program string
 	// Queue is that consumer's queue, or the zero value if it is unknown.
 	Queue Queue
-	// RouterHasRun is set for OtherProgram if the handler's own router has registered consumers. A new Config.Service
-	// would rename those.
+	// RouterHasRun is set if the handler's own router has registered consumers. A fix that changes Config.Service or
+	// NewService would affect those too.
 	RouterHasRun bool
 }
 
@@ -121,9 +121,17 @@ func (c *check) add(problem Problem) {
 	isAsked := func(p Problem) bool {
 		return p.Consumer == problem.Consumer && p.Kind.isRename() == problem.Kind.isRename()
 	}
-	if !slices.ContainsFunc(c.problems, isAsked) {
-		c.problems = append(c.problems, problem)
+	if slices.ContainsFunc(c.problems, isAsked) {
+		return
 	}
+
+	// Returning to the old name would leave the jobs behind that a sender has stored under the new one.
+	if problem.Kind.isRename() && c.handler.Details.Job != nil && c.HasWaiting[c.handler.Consumer] {
+		problem.Kind = RenamedWithWaiting
+	}
+
+	problem.RouterHasRun = c.has(func(r Registration) bool { return r.Router == c.handler.Router })
+	c.problems = append(c.problems, problem)
 }
 
 func (k Kind) isRename() bool {
@@ -257,36 +265,29 @@ func (c *check) findOtherPrograms() {
 			continue
 		}
 
-		c.add(Problem{
-			Kind:         OtherProgram,
-			Consumer:     h.Consumer,
-			Program:      earlier.Router.Program,
-			Queue:        c.latestQueue(h.Consumer),
-			RouterHasRun: c.has(func(r Registration) bool { return r.Router == h.Router }),
-		})
+		c.add(Problem{Kind: OtherProgram, Consumer: h.Consumer, Program: earlier.Router.Program, Queue: c.latestQueue(h.Consumer)})
 	}
 }
 
 // findRename looks for a consumer of the router's previous startup that the handler seems to replace.
 func (c *check) findRename() {
 	h := c.handler
-	if c.hasRunBefore() || c.followsAnotherRole() {
+
+	// The startup of another router in this process may just have replaced the previous one. A job has no queue that
+	// would show its rename anyway, so it is then compared with all of the router's registrations.
+	previousIsUnknown := h.Details.Job != nil && len(c.process.Beside) > 0
+	if c.hasRunBefore() || (c.followsAnotherRole() && !previousIsUnknown) {
 		return
 	}
 
-	kind := Renamed
-	if h.Details.Job != nil && c.HasWaiting[h.Consumer] {
-		kind = RenamedWithWaiting
-	}
-
 	for _, earlier := range c.Registrations {
-		hasDisappeared := earlier.AtStart && earlier.Router == h.Router && !c.isPresent(earlier.Consumer)
+		hasDisappeared := (earlier.AtStart || previousIsUnknown) && earlier.Router == h.Router && !c.isPresent(earlier.Consumer)
 
 		// NewService stays for the life of a service, so it must not hide a later change of Service.
 		isDisowned := h.NewService && !strings.Contains(earlier.Consumer, "/")
 
 		if hasDisappeared && !isDisowned && c.hasRecords(earlier.Consumer) && c.resembles(earlier) {
-			c.add(Problem{Kind: kind, Consumer: earlier.Consumer, Program: h.Router.Program, Queue: c.latestQueue(earlier.Consumer)})
+			c.add(Problem{Kind: Renamed, Consumer: earlier.Consumer, Program: h.Router.Program, Queue: c.latestQueue(earlier.Consumer)})
 		}
 	}
 }

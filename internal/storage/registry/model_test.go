@@ -172,7 +172,7 @@ func (w *world) fix(p *program, i int, problem Problem) {
 		h.acceptsRename = true
 
 	case problem.Kind == RenamedWithWaiting && isSame:
-		p.handlers = append(p.handlers, h.called(problem.Consumer))
+		p.handlers = append(p.handlers, h.called("old").pinned(problem.Consumer))
 
 	case isSame:
 		h.explicit = problem.Consumer
@@ -189,7 +189,7 @@ func (w *world) fix(p *program, i int, problem Problem) {
 	case problem.Kind == ServiceChanged && h.explicit != "":
 		h.acceptsRename = true
 
-	case problem.Kind == ServiceChanged:
+	case problem.Kind == ServiceChanged && !problem.RouterHasRun:
 		p.isNewService = true
 
 	case problem.Kind == QueueChanged:

@@ -1,5 +1,11 @@
 package registry
 
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
 var (
 	a = onRabbit("a")
 	b = onRabbit("b")
@@ -269,6 +275,11 @@ var correctPrograms = []scenario{
 
 // docs/behavior/consumer-names.md lists the mistakes that are missed.
 var mistakes = []scenario{
+	expect(caught, "a job is renamed in the module that starts second",
+		shop(a),
+		shop(job("pay")).inRole("module").inSameProcess().leavingJobs(),
+		shop(a),
+		shop(job("pay").called("pay-seller")).inRole("module").inSameProcess()),
 	expect(caught, "a service with waiting jobs adds a job whose name another has",
 		shop(job("remind")),
 		shop(job("charge")).as("billing").leavingJobs(),
@@ -423,4 +434,15 @@ var mistakes = []scenario{
 	expect(missed, "durable queue per replica, for a broadcast",
 		shop(onRabbit("pod1").called("a").onQueue("1")),
 		shop(onRabbit("pod2").called("a").onQueue("2")).inRole("2")),
+}
+
+func TestA27_JobsThatWaitUnderANewServiceNeedBothNames(t *testing.T) {
+	w := newWorld(t)
+	named := shop(job("pay")).inService("billing")
+	w.deploy(shop(job("pay")))
+	w.deploy(named.as("api").senderOnly())
+
+	problem, _ := w.firstProblem(named)
+
+	require.Equal(t, RenamedWithWaiting, problem.Kind)
 }

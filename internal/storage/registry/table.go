@@ -177,7 +177,8 @@ func (t *Table) Renew(ctx context.Context, own []Registration) error {
 func (t *Table) deleteSuperseded(ctx context.Context, own, stored []Registration) error {
 	for _, old := range stored {
 		supersedes := func(r Registration) bool {
-			return r.Retention >= 0 && (r.Router == old.Router || r.Consumer == old.Consumer)
+			isSameRouter := r.Router == old.Router && r.Router.IsKnownProgram()
+			return r.Retention >= 0 && (isSameRouter || r.Consumer == old.Consumer)
 		}
 
 		i := slices.IndexFunc(own, supersedes)

@@ -19,14 +19,18 @@ const library = "github.com/watermill-inbox/watermill-inbox/"
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which
 // graveOutput cannot recognize.
 var neverRerun = []string{
-	"tests/e2e/ambient", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/paths",
-	"tests/e2e/patterns", "tests/e2e/retries", "tests/e2e/statements", "tests/e2e/upgrade",
+	"tests/e2e/ambient", "tests/e2e/consumers", "tests/e2e/inbox", "tests/e2e/invisible", "tests/e2e/jobs",
+	"tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/outbox", "tests/e2e/paths", "tests/e2e/patterns",
+	"tests/e2e/retries", "tests/e2e/statements", "tests/e2e/upgrade", "tests/storetest",
 }
+
+// graveName matches the tests of such checks in the other packages.
+var graveName = regexp.MustCompile(`Once|Twice|Lose|Lost|Duplicate|EveryMessage|Model`)
 
 // graveOutput matches what indicates a bug even if it is rare: a data race, a panic, a leaked goroutine or connection,
 // or a lost or duplicated message.
 var graveOutput = regexp.MustCompile(`(?m)DATA RACE|race detected|^\s*(panic|fatal error): .*|unexpected goroutines|connection leaked` +
-	`|\b(lost|double)=-?[1-9]\d*|effect (lost|doubled|without a commit)|answer (lost|published again)`)
+	`|\b(lost|double)=-?[1-9]\d*|effect (lost|doubled|without a commit)|answer (lost|published again)|elements differ`)
 
 // event is one line of "go test -json"; see "go doc test2json".
 type event struct {
@@ -36,7 +40,7 @@ type event struct {
 	Output  string
 }
 
-// test names a test function. Without a name, it stands for its package.
+// test names a test function or a subtest. Without a name, it stands for its package.
 type test struct{ pkg, name string }
 
 func (t test) String() string { return strings.TrimSpace(t.pkg + " " + t.name) }
@@ -101,7 +105,7 @@ func (r *results) addFailedCase(t test) {
 	}
 }
 
-// rerunnableFailures returns the failed test functions of a run of the packages. It returns an error if a second pass
+// rerunnableFailures returns the failed tests and subtests of a run of the packages. It returns an error if a second pass
 // could not excuse them.
 func rerunnableFailures(events io.Reader, packages []string) ([]test, error) {
 	r, err := readResults(events, packages)
@@ -134,7 +138,7 @@ func rerunnableFailures(events io.Reader, packages []string) ([]test, error) {
 		return nil, fmt.Errorf("%d tests failed, and at most %d can be flaky", len(r.failedCases), maxFlaky)
 	}
 
-	return slices.DeleteFunc(r.failed, func(t test) bool { return t.name == "" }), nil
+	return r.failedCases, nil
 }
 
 // checkFailure returns an error if the failure of a test or package is final.
@@ -144,7 +148,7 @@ func (r *results) checkFailure(t test) error {
 	}
 
 	if t.name != "" {
-		if slices.Contains(neverRerun, strings.TrimPrefix(t.pkg, library)) {
+		if slices.Contains(neverRerun, strings.TrimPrefix(t.pkg, library)) || graveName.MatchString(t.name) {
 			return fmt.Errorf("the failure of %s can mean a lost or duplicated message", t)
 		}
 		return nil

@@ -37,12 +37,12 @@ func rerunnable(t *testing.T, events ...[]event) ([]test, error) {
 	return rerunnableFailures(&lines, nil)
 }
 
-func TestOrdinaryFailuresAreRerunWithTheirFunction(t *testing.T) {
+func TestOrdinaryFailuresAreRerun(t *testing.T) {
 	for _, output := range []string{"too late", "100 messages: double=0 lost=0", "it did not panic: but was late"} {
 		failed, err := rerunnable(t, failedTests("p", output, "TestX/a/1", "TestX/a", "TestX", "TestY"))
 
 		require.NoError(t, err, output)
-		assert.Equal(t, []test{{pkg: "p", name: "TestX"}, {pkg: "p", name: "TestY"}}, failed)
+		assert.Equal(t, []test{{pkg: "p", name: "TestX/a/1"}, {pkg: "p", name: "TestY"}}, failed)
 	}
 }
 
@@ -59,6 +59,7 @@ func TestGraveOutputIsNeverRerun(t *testing.T) {
 		`[]string{"effect doubled"}`,
 		"VIOLATION: effect lost: billing",
 		"answer published again",
+		"Error: elements differ",
 	} {
 		inSubtest := []event{{Action: "output", Package: "p", Test: "TestX/a", Output: output + "\n"}}
 		_, err := rerunnable(t, inSubtest, failedTests("p", "too late", "TestX"))
@@ -77,6 +78,9 @@ func TestChecksForLostMessagesAreNeverRerun(t *testing.T) {
 		_, err := rerunnable(t, failedTests(library+dir, "Not equal", "TestX"))
 		assert.ErrorContains(t, err, "can mean a lost or duplicated message", dir)
 	}
+
+	_, err := rerunnable(t, failedTests("p", "Not equal", "TestReplicasHandleEachMessageOnce"))
+	assert.ErrorContains(t, err, "can mean a lost or duplicated message")
 }
 
 func TestFlakyTestDoesNotExcuseAnotherFailure(t *testing.T) {

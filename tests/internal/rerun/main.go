@@ -45,7 +45,9 @@ func rerunFailures(out io.Writer, eventsPath string, packages, flags []string) e
 	for _, t := range failed {
 		_, _ = fmt.Fprintln(out, "rerunning", t)
 
-		args := slices.Concat([]string{"test"}, flags, []string{"-count=1", "-v", "-run", "^" + t.name + "$", t.pkg})
+		// A subtest can depend on the earlier ones, so its whole function runs.
+		function, _, _ := strings.Cut(t.name, "/")
+		args := slices.Concat([]string{"test"}, flags, []string{"-count=1", "-v", "-run", "^" + function + "$", t.pkg})
 		output, err := exec.Command("go", args...).CombinedOutput()
 		if err != nil || !strings.Contains(string(output), "--- PASS: "+t.name+" (") {
 			_, _ = out.Write(output)
