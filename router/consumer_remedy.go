@@ -52,7 +52,7 @@ func (a consumerAdvice) remedy() string {
 	case registry.QueueRegistered:
 		return a.ask(fmt.Sprintf("as %q in the program %s", other, a.problem.Program),
 			a.keepConsumer(other),
-			fmt.Sprintf("give it its own queue or consumer group. If %q is retired, run \"watermill-inbox inbox forget\" for it instead", other))
+			fmt.Sprintf("give it its own queue or consumer group. If no program will run the handler of %q again, you can run \"watermill-inbox inbox forget\" for it instead", other))
 
 	case registry.OtherProgram:
 		return a.ask("as in the program "+a.problem.Program, a.keepConsumer(other)+a.keepQueue(), a.separate()) +
@@ -148,7 +148,8 @@ func (a consumerAdvice) confirmService() string {
 	if a.own.Details.IsExplicit {
 		return "accept this event"
 	}
-	if a.problem.RouterHasRun {
+	canBeNewService := a.service != "" && !a.own.NewService && !a.problem.RouterHasRun
+	if !canBeNewService {
 		return a.confirmNew() + a.ownQueue()
 	}
 	return "set router.Config.NewService" + a.ownQueue()

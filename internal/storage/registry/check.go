@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"path"
 	"slices"
 	"strings"
 
@@ -70,7 +71,7 @@ const (
 	Renamed
 	// RenamedWithWaiting is like Renamed, for a job that has already been sent under its new name.
 	RenamedWithWaiting
-	// ServiceChanged means that the consumer has gained or lost the prefix of Config.Service.
+	// ServiceChanged means that the consumer has gained, lost or changed the prefix of Config.Service.
 	ServiceChanged
 	// QueueChanged means that the handler has kept its consumer through a rename, but not its queue.
 	QueueChanged
@@ -103,6 +104,7 @@ func (s Snapshot) Check(h Handler, p Process) []Problem {
 	if !h.Details.IsExplicit && !c.has(h.hasSameKey) {
 		c.findOtherPrograms()
 		c.findRename()
+		c.findMovedJob()
 	}
 
 	return c.problems
@@ -288,6 +290,29 @@ func (c *check) findRename() {
 
 		if hasDisappeared && !isDisowned && c.hasRecords(earlier.Consumer) && c.resembles(earlier) {
 			c.add(Problem{Kind: Renamed, Consumer: earlier.Consumer, Program: h.Router.Program, Queue: c.latestQueue(earlier.Consumer)})
+		}
+	}
+}
+
+// findMovedJob looks for a job with the handler's name and fields in another service. A handler's move shows in its
+// queue, but a job has none.
+func (c *check) findMovedJob() {
+	h := c.handler
+	if h.Details.Job == nil || c.hasRunBefore() {
+		return
+	}
+
+	for _, earlier := range c.Registrations {
+		if earlier.Details == nil || earlier.Details.Job == nil || c.isPresent(earlier.Consumer) || !c.hasRecords(earlier.Consumer) {
+			continue
+		}
+
+		isAlike := path.Base(earlier.Consumer) == path.Base(h.Consumer) && earlier.Details.Job.Fields == h.Details.Job.Fields
+
+		// NewService declares that the other service's job is its own, unless that service has abandoned it.
+		isAbandoned := !earlier.AtStart && c.HasWaiting[earlier.Consumer]
+		if isAlike && (!h.NewService || isAbandoned) {
+			c.add(Problem{Kind: ServiceChanged, Consumer: earlier.Consumer, Program: earlier.Router.Program})
 		}
 	}
 }

@@ -189,7 +189,7 @@ func (w *world) fix(p *program, i int, problem Problem) {
 	case problem.Kind == ServiceChanged && h.explicit != "":
 		h.acceptsRename = true
 
-	case problem.Kind == ServiceChanged && !problem.RouterHasRun:
+	case problem.Kind == ServiceChanged && !problem.RouterHasRun && p.service != "" && !p.isNewService:
 		p.isNewService = true
 
 	case problem.Kind == QueueChanged:

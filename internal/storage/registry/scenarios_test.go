@@ -275,6 +275,13 @@ var correctPrograms = []scenario{
 
 // docs/behavior/consumer-names.md lists the mistakes that are missed.
 var mistakes = []scenario{
+	expect(caught, "a job moves between two named services",
+		shop(job("pay")).inService("shop"),
+		shop(job("pay")).as("payouts").inService("payouts")),
+	expect(caught, "a job moves to a new service, after the first has dropped it",
+		shop(a, job("pay")).leavingJobs(),
+		shop(a),
+		shop(job("pay")).as("payouts").inNewService("payouts")),
 	expect(caught, "a job is renamed in the module that starts second",
 		shop(a),
 		shop(job("pay")).inRole("module").inSameProcess().leavingJobs(),

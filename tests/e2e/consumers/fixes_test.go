@@ -43,6 +43,7 @@ func TestA27_PrintedFixKeepsTheSameHandlersMessages(t *testing.T) {
 		"split off":              {{name: "a", queue: "a"}, {path: mailPath, service: "mail", isNew: true, name: "a", queue: "a"}},
 		"job renamed":            {{name: "pay"}, {name: "pay-seller"}},
 		"Service added to a job": {{name: "pay"}, {service: "shop", name: "pay"}},
+		"job in another service": {{service: "shop", name: "pay"}, {path: mailPath, service: "mail", name: "pay"}},
 		"job in another program": {{name: "pay"}, {path: mailPath, name: "pay"}},
 	} {
 		t.Run(name, func(t *testing.T) {
