@@ -260,7 +260,7 @@ func TestD3_FilesForAToolOfTheUsersOwn(t *testing.T) {
 			require.Contains(t, string(text), "-- +goose Down")
 
 			if !strings.HasSuffix(name, "_no_change.sql") {
-				require.Regexp(t, `"taken"|"counts"|"version_pauses"|"version_(routers|reports)"|"outbox_messages_(recurring|keyed|unclassified)"|"inbox_stored_overruns"`, string(text))
+				require.Regexp(t, `"taken"|"counts"|"version_pauses"|"version_(routers|reports|consumers)"|"outbox_messages_(recurring|keyed|unclassified)"|"inbox_stored_overruns"`, string(text))
 			}
 
 			require.NotRegexp(t, "inbox_messages|inbox_schema", string(text))

@@ -101,7 +101,7 @@ func TestD3_CreationCommitsWithoutAutocommit(t *testing.T) {
 
 	other := openOne(t, dsn)
 	require.NoError(t, check(t, other, dialect.MySQL))
-	require.Equal(t, 15, count(t, other, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 16, count(t, other, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: the second service's history is new, but its inbox exists.
