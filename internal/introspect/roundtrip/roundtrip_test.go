@@ -121,20 +121,22 @@ func TestLossInTheEncodingIsReportedWithItsPath(t *testing.T) {
 
 func TestChangeThatDependsOnTheReceiverFailsOnlyAJob(t *testing.T) {
 	for name, got := range map[string]results{
-		"large integer":               checkField(t, map[string]any{"account": 1311768467463790321}),
-		"large integer with zeros":    checkField[any](t, int64(1736475600123457000)),
-		"large integer in a struct":   checkField[any](t, holder[uint64]{Field: 1311768467463790321}),
-		"large number":                checkField[any](t, json.Number("1311768467463790321")),
-		"hidden fields in any":        checkField[any](t, money{cents: 1}),
-		"hidden fields deep in any":   checkField[any](t, []map[string]any{{"price": holder[money]{Field: money{cents: 1}}}}),
-		"invalid UTF-8 deep in any":   checkField[any](t, []string{latin1}),
-		"embedded pointer":            checkField(t, struct{ *big.Int }{big.NewInt(1)}),
-		"rounded":                     checkField(t, wholeUnits(1999)),
-		"normalized":                  checkField(t, lowerCase("EUR")),
-		"hidden fields in an encoder": checkField(t, versioned{Price: money{cents: 1}}),
-		"error":                       checkField(t, errors.New("declined")),
-		"only an encoder":             checkField(t, writeOnly{cents: 1}),
-		"redacted":                    checkField(t, secret("token")),
+		"large integer":                  checkField(t, map[string]any{"account": 1311768467463790321}),
+		"large integer with zeros":       checkField[any](t, int64(1736475600123457000)),
+		"large integer in a struct":      checkField[any](t, holder[uint64]{Field: 1311768467463790321}),
+		"large number":                   checkField[any](t, json.Number("1311768467463790321")),
+		"hidden fields in any":           checkField[any](t, money{cents: 1}),
+		"hidden fields deep in any":      checkField[any](t, []map[string]any{{"price": holder[money]{Field: money{cents: 1}}}}),
+		"invalid UTF-8 deep in any":      checkField[any](t, []string{latin1}),
+		"embedded pointer":               checkField(t, struct{ *big.Int }{big.NewInt(1)}),
+		"hidden fields in a list of any": checkField(t, []any{[]any{1, holder[money]{Field: money{cents: 1}}}}),
+		"large integer in a list":        checkField[any](t, []int64{1, 1311768467463790321}),
+		"rounded":                        checkField(t, wholeUnits(1999)),
+		"normalized":                     checkField(t, lowerCase("EUR")),
+		"hidden fields in an encoder":    checkField(t, versioned{Price: money{cents: 1}}),
+		"error":                          checkField(t, errors.New("declined")),
+		"only an encoder":                checkField(t, writeOnly{cents: 1}),
+		"redacted":                       checkField(t, secret("token")),
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.ErrorContains(t, got.job, ".Field")
@@ -183,6 +185,7 @@ func TestOrdinaryValuesPass(t *testing.T) {
 			"struct":       payer{ID: "a"},
 			"encoder":      writeOnly{cents: 1},
 			"nil":          nil,
+			"numbers":      []json.Number{"1.0", "2.50"},
 			"nil slice":    []int(nil),
 		}),
 	} {

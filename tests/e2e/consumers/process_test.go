@@ -42,6 +42,17 @@ func TestA27_RouterThatStartsLaterIsNoRename(t *testing.T) {
 	})
 }
 
+func TestA27_LateHandlerThatGainsAServiceIsRejected(t *testing.T) {
+	onSQL(t, func(t *testing.T, d database) {
+		require.NoError(t, d.run(t, shop("a@t")))
+		p := d.start(t, service("shop", shop("b@u")))
+
+		p.add("a@t")
+
+		require.ErrorContains(t, p.router.RunHandlers(t.Context()), "rejects "+renamed)
+	})
+}
+
 func TestA27_GroupOfWatermillSQLHasOneConsumer(t *testing.T) {
 	d := database{databases.Borrow(t, "postgres")}
 	config := router.Config{Inbox: inboxstore.New(uow.New(uow.SQL(d.DB), d.Dialect))}

@@ -29,6 +29,21 @@ func TestB4_B12_ServiceNameKeepsTheSubscriberBacklog(t *testing.T) {
 	}, "postgres")
 }
 
+func TestA1_B12_RetryOfTheFormerNameSkipsWhatTheNewNameHasHandled(t *testing.T) {
+	onFakeClock(t, func(t *testing.T, a *app) {
+		a.postpone("orders", msg("both"), pause)
+		a.postpone("orders", msg("left behind"), pause)
+		a.addService("shop")
+		a.start().send(msg("both"))
+		a.stop()
+
+		a.startOnInbox("former-billing")
+		a.retry()
+
+		require.Equal(t, []string{"both", "left behind"}, a.finish())
+	})
+}
+
 // The tables and settings do not show whether "shop" is the first service with a new name, or a second service.
 func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
