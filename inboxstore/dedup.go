@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -28,14 +27,13 @@ import (
 type sqlDedup struct {
 	db                  *sqlrun.Runner
 	sql                 dedupStatements
-	pauses              *pauses.Table // a grace period excludes the time of a pause
+	records             *storedTable
 	lockWait            time.Duration
 	lockWaitArg         any                    // lockWait as the argument of a statement
 	searchPath          atomic.Pointer[string] // the last search path that insertInboxRow read, or nil
 	formerNamesWithRows sync.Map               // consumer to former name, while rows with that name remain
 	allFormerNames      sync.Map               // consumer to former name, for dead hooks and intakes; never shrinks
 
-	facts                *sqlFacts
 	formerNamesWithHooks sync.Map // consumer to former name, if dead hooks may have committed under that name
 }
 
@@ -70,7 +68,8 @@ func (v statementVariants) forKey(key inbox.Key) string {
 	return v.general
 }
 
-func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table, facts *sqlFacts) *sqlDedup {
+// newSQLDedup returns the table whose statements db runs. lockWait is how long an insert waits for another delivery.
+func newSQLDedup(db *sqlrun.Runner, records *storedTable, lockWait time.Duration) *sqlDedup {
 	sql := dedupStatements{
 		begin: statementVariants{general: "begin", keyless: db.FirstAvailable("begin_keyless", "begin")},
 		find: statementVariants{
@@ -86,7 +85,7 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		canBlockCommits:   db.Has("guard"),
 	}
 
-	return &sqlDedup{db: db, sql: sql, pauses: paused, facts: facts, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
+	return &sqlDedup{db: db, sql: sql, records: records, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
 }
 
 // States of an inbox row, as stored in inbox_messages.
@@ -416,8 +415,7 @@ func (s *sqlDedup) undoInsertIfStale(
 
 	// Delete the new row, so that it cannot commit and mark a message as processed whose handler has not run.
 	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		_, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
-		return err
+		return s.deleteInboxRow(ctx, key.Consumer, key.MessageID)
 	})(ctx)
 	return true, err
 }
@@ -429,8 +427,7 @@ func (s *sqlDedup) undoInsertIfStale(
 //
 // Callers use it before they mark a message as dead, which must not happen to a message that another delivery
 // processes.
-func (s *sqlDedup) lockUnhandled(ctx context.Context, r *record) error {
-	key := r.confirmedKey()
+func (s *sqlDedup) lockUnhandled(ctx context.Context, key inbox.Key) error {
 	firsts := new(delivery.Firsts)
 	outcome, _, err := s.insertOrFind(ctx, key, delivery.BeginOptions{Firsts: firsts})
 	if firsts.Of(key).Conflict {
@@ -441,12 +438,5 @@ func (s *sqlDedup) lockUnhandled(ctx context.Context, r *record) error {
 	}
 
 	// The row's unique key stays locked until the transaction ends.
-	_, err = s.db.Exec(ctx, stmtDeleteInboxRow, r.key.Consumer, r.key.MessageID)
-	return err
-}
-
-// inboxState returns the state of a message's inbox row, or "" if there is no row.
-func (s *sqlDedup) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
-	_, err = s.db.Row(ctx, stmtReadInboxState, []any{consumer, id}, &state)
-	return state, err
+	return s.deleteInboxRow(ctx, key.Consumer, key.MessageID)
 }

@@ -27,12 +27,12 @@ func (s sqlProtocol) TryBeginBatch(ctx context.Context, keys []inbox.Key, opts d
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return s.dedup.tryBeginBatch(ctx, keys, s.lockWait, opts)
+	return s.dedup.tryBeginBatch(ctx, keys, opts)
 }
 
-// tryBeginBatch returns the outcome of each key. It fences the accepted messages, whose inbox rows exist, and
+// tryBeginBatchWithin returns the outcome of each key. It fences the accepted messages, whose inbox rows exist, and
 // inserts the rows of the others. wait is the lock timeout of that insert.
-func (s *sqlDedup) tryBeginBatch(
+func (s *sqlDedup) tryBeginBatchWithin(
 	ctx context.Context,
 	keys []inbox.Key,
 	wait time.Duration,
@@ -122,8 +122,8 @@ func newKeyJSON(key inbox.Key, slot int) keyJSON {
 // newKeyBatch validates the keys, sets aside those that repeat an earlier key, and sorts the others into the
 // order of insertion.
 func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
-	if len(keys) > MaxBatch {
-		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)
+	if len(keys) > maxBatch {
+		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), maxBatch)
 	}
 
 	b := &keyBatch{
@@ -404,7 +404,7 @@ func (s *sqlDedup) tryBeginShared(
 	isGuarded := s.db.Defer(ctx, "guard")
 
 	// One locked row delays every message of the transaction, so the wait is limited to sharedTxLockWait.
-	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedTxLockWait), delivery.BeginOptions{Firsts: firsts})
+	outcomes, err = s.tryBeginBatchWithin(ctx, keys, min(s.lockWait, sharedTxLockWait), delivery.BeginOptions{Firsts: firsts})
 	if err != nil {
 		return outcomes, unguard, err
 	}
@@ -414,4 +414,18 @@ func (s *sqlDedup) tryBeginShared(
 		_, err = s.db.Exec(ctx, "guard")
 	}
 	return outcomes, unguard, err
+}
+
+// tryBeginBatch is like [sqlDedup.tryBegin] for up to [maxBatch] messages of one consumer. It returns one outcome per key.
+func (s *sqlDedup) tryBeginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
+	return s.tryBeginBatchWithin(ctx, keys, s.lockWait, opts)
+}
+
+// maxBatch is the maximum number of keys in a batch.
+const maxBatch = 1000
+
+// validateBatch returns the error with which [sqlDedup.tryBeginBatch] would reject keys.
+func validateBatch(keys []inbox.Key) error {
+	_, err := newKeyBatch(keys)
+	return err
 }

@@ -95,8 +95,7 @@ func (s *sqlDedup) undoInsertsIfCompensated(ctx context.Context, keys []inbox.Ke
 			}
 
 			originals[i] = compensatedOriginal(dead, key)
-			_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
-			return err
+			return s.deleteInboxRow(ctx, key.Consumer, key.MessageID)
 		}
 		if err := s.db.WithoutScansThenRestore(undo)(ctx); err != nil {
 			return nil, err
@@ -239,7 +238,7 @@ func (s *sqlDedup) findFormerHookRecord(ctx context.Context, key inbox.Key) (hoo
 func deliveredRetry(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
 	claim := deliveredRow(ctx)
 	if opts.Claims != nil { // a batch has the context of its first message
-		claim, _ = opts.Claims[key.MessageID].(*rowClaim)
+		claim = claimIn(opts.Claims[key.MessageID])
 	}
 
 	if claim == nil || !claim.inRetryQueue {
@@ -255,6 +254,5 @@ func deliveredRow(ctx context.Context) *rowClaim {
 		return nil
 	}
 
-	claim, _ := d.Stored.Claim.(*rowClaim)
-	return claim
+	return claimIn(d.Stored.Claim)
 }

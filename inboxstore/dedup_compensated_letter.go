@@ -81,13 +81,11 @@ func (s *sqlDedup) readCompensated(ctx context.Context, key inbox.Key, claim *ro
 		return nil, nil
 	}
 
-	var row record
-	const noLeaseToken = ""
-	found, err := s.db.Row(ctx, "lock_record", []any{dead.Seq, noLeaseToken}, row.lockScanDest()...)
+	row, err := s.records.lockUnleased(ctx, dead.Seq)
 	if err != nil {
 		return nil, err
 	}
-	if !found || row.state != storedDead { // an operator has replayed or discarded it since the lookup
+	if row == nil || row.state != storedDead { // an operator has replayed or discarded it since the lookup
 		return nil, nil
 	}
 
@@ -154,7 +152,7 @@ func preferDuplicate(letters []*ident.Compensated, key inbox.Key) *ident.Compens
 // readDeadLetters returns the dead rows of the messages with the given ID. A row has that ID, or one of the form
 // "ID#DIGEST".
 func (s *sqlDedup) readDeadLetters(ctx context.Context, consumer, id string) (letters []*ident.Compensated, err error) {
-	copies, err := s.facts.copyIDs(ctx, consumer, id)
+	copies, err := s.records.copyIDs(ctx, consumer, id)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +193,6 @@ func (s *sqlDedup) isReplay(ctx context.Context, claim *rowClaim) (bool, error) 
 		return false, nil
 	}
 
-	var row record
-	_, err := s.db.Row(ctx, "lock_record", []any{claim.lease.Seq, claim.lease.Receipt}, row.lockScanDest()...)
-	return row.lastError.Valid, err
+	row, err := s.records.lockRow(ctx, claim.lease)
+	return row != nil && row.lastError.Valid, err
 }

@@ -15,9 +15,9 @@ import (
 // lockUnusedKey returns [delivery.ErrDuplicate] if the key is processed or accepted, also under the consumer's former
 // name, and another error if a delivery is handling it. It leaves no row, but blocks concurrent deliveries of the
 // key until the transaction ends. Bury uses it to skip the dead hook of a message that may be a duplicate.
-func (s *sqlDedup) lockUnusedKey(ctx context.Context, key inbox.Key) error {
-	if former, renamed := s.allFormerNames.Load(key.Consumer); renamed {
-		state, _, err := s.findFormer(ctx, key, former.(string))
+func (s *hookRecords) lockUnusedKey(ctx context.Context, key inbox.Key) error {
+	if former := s.dedup.formerName(key.Consumer); former != "" {
+		state, _, err := s.dedup.findFormer(ctx, key, former)
 		if err != nil {
 			return err
 		}
@@ -26,12 +26,12 @@ func (s *sqlDedup) lockUnusedKey(ctx context.Context, key inbox.Key) error {
 		}
 	}
 
-	return s.lockUnhandled(ctx, &record{key: key})
+	return s.dedup.lockUnhandled(ctx, key)
 }
 
 // beginDeadHook returns the function that inserts the inbox row of a consumer's dead hook. A hook that committed under
 // the consumer's former name counts as a duplicate. In that function's key, Consumer is the hook's name.
-func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
+func (s *hookRecords) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 		committedFormerly, err := s.hookCommittedUnderFormerName(ctx, consumer, key)
 		if err != nil {
@@ -41,30 +41,30 @@ func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Ke
 			return inbox.Duplicate, nil
 		}
 
-		outcome, _, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
+		outcome, _, err := s.dedup.deduplicate(ctx, key, delivery.BeginOptions{})
 		return outcome, err
 	}
 }
 
 // hookCommittedUnderFormerName reports whether the dead hook has committed for key under the consumer's former name.
-func (s *sqlDedup) hookCommittedUnderFormerName(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
-	former, renamed := s.allFormerNames.Load(consumer)
-	if !renamed {
+func (s *hookRecords) hookCommittedUnderFormerName(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
+	former := s.dedup.formerName(consumer)
+	if former == "" {
 		return false, nil
 	}
 
 	// findFormer reads the time of the rename under key.Consumer. That time is recorded under the consumer's name, not
 	// the hook's. It then searches the rows of the former name's hook.
 	key.Consumer = consumer
-	state, _, err := s.findFormer(ctx, key, rowformat.DeadHookConsumer(former.(string)))
+	state, _, err := s.dedup.findFormer(ctx, key, rowformat.DeadHookConsumer(former))
 	return isProcessedOrAccepted(state), err
 }
 
 // requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row. Bury calls it after the
 // hook has run. A hook that executes ROLLBACK undoes that row and the message's dead state, yet PostgreSQL would
 // report success for the COMMIT that follows.
-func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error {
-	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
+func (s *hookRecords) requireDeadHookRow(ctx context.Context, key inbox.Key) error {
+	state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
 	if err != nil {
 		return err
 	}
@@ -78,12 +78,12 @@ func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error 
 // hook may have committed the transaction itself, or the response to the commit may have been lost. Bury must then
 // treat the message as dead. Otherwise the message would be retried, and its handler could succeed after the hook
 // has already compensated for its failure.
-func (s *sqlDedup) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
+func (s *hookRecords) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
 	// Bury's transaction may have failed because ctx was canceled, and the check must still run then.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
 	// If the read fails, the commit is unproven, and Bury returns its original error.
-	unprocessed, err := s.isUnprocessed(ctx, key)
+	unprocessed, err := s.dedup.isUnprocessed(ctx, key)
 	return err == nil && !unprocessed
 }

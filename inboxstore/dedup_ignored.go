@@ -61,25 +61,7 @@ func (s sqlProtocol) ReadHistory(ctx context.Context, key inbox.Key) (delivery.H
 	if err := s.Validate(); err != nil {
 		return delivery.History{}, err
 	}
-
-	var histories []delivery.History
-	read := func(ctx context.Context) (err error) {
-		histories, err = s.dedup.queryHistories(ctx, "read_history", []inbox.Key{key})
-		return err
-	}
-
-	// The handler's transaction may hold the pool's only connection.
-	var err error
-	if sqlrun.InTransaction(ctx, s.work) {
-		err = read(ctx)
-	} else {
-		err = s.db.InReadTx(ctx, read)
-	}
-	if err != nil {
-		return delivery.History{}, wrap("read earlier failures", err)
-	}
-
-	return histories[0], nil
+	return s.ignored.readHistory(ctx, key)
 }
 
 // DropIgnored implements [storeapi.Ignored].
@@ -87,25 +69,11 @@ func (s sqlProtocol) DropIgnored(ctx context.Context, keys []inbox.Key, anyHandl
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-
-	withoutScans := s.db.WithoutScans
-	if anyHandlerRan {
-		withoutScans = s.db.WithoutScansThenRestore
-	}
-
-	var histories []delivery.History
-	err := withoutScans(func(ctx context.Context) (err error) {
-		histories, err = s.dedup.dropIgnored(ctx, keys)
-		if err != nil {
-			return err
-		}
-		return s.queue.intakes.deleteInboxRowsOf(ctx, keys)
-	})(ctx)
-	return histories, wrap("delete ignored messages", err)
+	return s.ignored.drop(ctx, keys, anyHandlerRan)
 }
 
 // dropIgnored deletes the inbox rows of keys, and the stored rows of those that Accept stored.
-func (s *sqlDedup) dropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error) {
+func (s *ignoredMessages) dropIgnored(ctx context.Context, keys []inbox.Key) ([]delivery.History, error) {
 	if s.db.Has("drop_ignored") {
 		return s.queryHistories(ctx, "drop_ignored", keys)
 	}
@@ -121,7 +89,7 @@ func (s *sqlDedup) dropIgnored(ctx context.Context, keys []inbox.Key) ([]deliver
 }
 
 // queryHistories runs a statement with the results of read_history, and returns the history of each key.
-func (s *sqlDedup) queryHistories(ctx context.Context, statement string, keys []inbox.Key) ([]delivery.History, error) {
+func (s *ignoredMessages) queryHistories(ctx context.Context, statement string, keys []inbox.Key) ([]delivery.History, error) {
 	entries := make([][]historyEntry, len(keys))
 
 	err := s.db.Each(ctx, statement, s.ignoredArgs(keys), func(scan sqlrun.Scan) error {
@@ -163,7 +131,7 @@ func (s *sqlDedup) queryHistories(ctx context.Context, statement string, keys []
 }
 
 // ignoredArgs returns the arguments of the statements in ignored.sql. keys must not be empty.
-func (s *sqlDedup) ignoredArgs(keys []inbox.Key) []any {
+func (s *ignoredMessages) ignoredArgs(keys []inbox.Key) []any {
 	type wireMessage struct {
 		ID  string `json:"id"`
 		Seq int64  `json:"seq"`
@@ -180,18 +148,70 @@ func (s *sqlDedup) ignoredArgs(keys []inbox.Key) []any {
 	return []any{keys[0].Consumer, sqlrun.JSON(messages)}
 }
 
-// deleteInboxRowsOf deletes the inbox rows that the accepted messages among keys have in their intakes, which would
+// deleteIntakeRows deletes the inbox rows that the accepted messages among keys have in their intakes, which would
 // skip a resend.
-func (s sqlIntakes) deleteInboxRowsOf(ctx context.Context, keys []inbox.Key) error {
+func (s *ignoredMessages) deleteIntakeRows(ctx context.Context, keys []inbox.Key) error {
 	for _, key := range keys {
 		claim := acceptedClaim(s.db.Work(), key)
 		if claim == nil {
 			continue
 		}
 
-		if err := s.deleteInboxRow(ctx, claim.stored.Intake); err != nil {
+		if err := s.intakes.deleteInboxRow(ctx, claim.stored.Intake); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// ignoredMessages reads the history of ignored messages, and deletes their rows.
+type ignoredMessages struct {
+	db      *sqlrun.Runner
+	intakes *sqlIntakes
+}
+
+// newIgnoredMessages returns the component whose statements db runs.
+func newIgnoredMessages(db *sqlrun.Runner, intakes *sqlIntakes) *ignoredMessages {
+	return &ignoredMessages{db: db, intakes: intakes}
+}
+
+// readHistory returns what the failure count and the stored rows with the ID of key say about its message.
+func (s *ignoredMessages) readHistory(ctx context.Context, key inbox.Key) (delivery.History, error) {
+	var histories []delivery.History
+	read := func(ctx context.Context) (err error) {
+		histories, err = s.queryHistories(ctx, "read_history", []inbox.Key{key})
+		return err
+	}
+
+	// The handler's transaction may hold the pool's only connection.
+	var err error
+	if sqlrun.InTransaction(ctx, s.db.Work()) {
+		err = read(ctx)
+	} else {
+		err = s.db.InReadTx(ctx, read)
+	}
+	if err != nil {
+		return delivery.History{}, wrap("read earlier failures", err)
+	}
+
+	return histories[0], nil
+}
+
+// drop undoes TryBegin for messages of one consumer, in the transaction of ctx, and returns the history of each. It
+// restores the planner settings only if anyHandlerRan is set, because the commit can then run the application's triggers.
+func (s *ignoredMessages) drop(ctx context.Context, keys []inbox.Key, anyHandlerRan bool) ([]delivery.History, error) {
+	withoutScans := s.db.WithoutScans
+	if anyHandlerRan {
+		withoutScans = s.db.WithoutScansThenRestore
+	}
+
+	var histories []delivery.History
+	err := withoutScans(func(ctx context.Context) (err error) {
+		histories, err = s.dropIgnored(ctx, keys)
+		if err != nil {
+			return err
+		}
+		return s.deleteIntakeRows(ctx, keys)
+	})(ctx)
+	return histories, wrap("delete ignored messages", err)
 }

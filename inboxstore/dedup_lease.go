@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // In leased mode, a handler runs outside a transaction, so no lock can protect its inbox row. The row is
@@ -24,21 +25,21 @@ func (s sqlProtocol) TakeLease(
 	if err := errors.Join(validateLease(key, d), s.Validate()); err != nil {
 		return inbox.InFlight, delivery.Lease{}, err
 	}
-	return s.dedup.takeLease(ctx, key, d, firsts)
+	return s.leases.takeLease(ctx, key, d, firsts)
 }
 
 // takeLease inserts the message's inbox row, and leases it for d under a new token. If the message is not new, the
 // returned lease has no token, and holds only the time left on another delivery's lease.
-func (s *sqlDedup) takeLease(
+func (s *sqlLeases) takeLease(
 	ctx context.Context,
 	key inbox.Key,
 	d time.Duration,
 	firsts *delivery.Firsts,
 ) (inbox.Outcome, delivery.Lease, error) {
 	opts := delivery.BeginOptions{Firsts: firsts}
-	outcome, left, err := s.deduplicate(ctx, key, opts)
+	outcome, left, err := s.dedup.deduplicate(ctx, key, opts)
 	if err == nil && outcome == inbox.Fresh {
-		outcome, err = s.skipIfCompensated(ctx, key, opts)
+		outcome, err = s.dedup.skipIfCompensated(ctx, key, opts)
 	}
 	if err != nil {
 		return outcome, delivery.Lease{Left: left}, err
@@ -58,7 +59,7 @@ func (s sqlProtocol) RenewLease(ctx context.Context, key inbox.Key, lease delive
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.dedup.changeLease(ctx, "renew_lease", key, lease, d.Microseconds())
+	return s.leases.renew(ctx, key, lease, d)
 }
 
 // CompleteLease implements [storeapi.Leases].
@@ -66,7 +67,7 @@ func (s sqlProtocol) CompleteLease(ctx context.Context, key inbox.Key, lease del
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.dedup.changeLease(ctx, "complete_lease", key, lease)
+	return s.leases.complete(ctx, key, lease)
 }
 
 // ReleaseLease implements [storeapi.Leases].
@@ -74,14 +75,7 @@ func (s sqlProtocol) ReleaseLease(ctx context.Context, key inbox.Key, lease deli
 	if err := s.Validate(); err != nil {
 		return err
 	}
-
-	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
-	// nack, so it only needs to know that the handler has stored no outcome.
-	if c := acceptedClaim(s.work, key); c != nil {
-		c.noteRolledBack()
-		return nil
-	}
-	return s.dedup.changeLease(ctx, "release_lease", key, lease)
+	return s.leases.release(ctx, key, lease)
 }
 
 // changeLease runs a statement on the message's inbox row, and returns [inbox.ErrLeaseLost] if no row has changed.
@@ -90,7 +84,7 @@ func (s sqlProtocol) ReleaseLease(ctx context.Context, key inbox.Key, lease deli
 // the consumer, ID and token.
 //
 // The statement before_lease disables table scans only while the table is small, which saves round trips on a large one.
-func (s *sqlDedup) changeLease(
+func (s *sqlLeases) changeLease(
 	ctx context.Context,
 	statement string,
 	key inbox.Key,
@@ -156,4 +150,43 @@ func validateLease(key inbox.Key, d time.Duration) error {
 		return fmt.Errorf("inboxstore: the lease is %s; use at least %s", d, MinLease)
 	}
 	return key.Validate()
+}
+
+// sqlLeases takes and ends the leases of inbox rows. Its methods run in the transaction of ctx.
+type sqlLeases struct {
+	db    *sqlrun.Runner
+	dedup *sqlDedup
+}
+
+// newSQLLeases returns the leases whose statements db runs.
+func newSQLLeases(db *sqlrun.Runner, dedup *sqlDedup) *sqlLeases {
+	return &sqlLeases{db: db, dedup: dedup}
+}
+
+// renew makes the lease expire d from now, or returns [inbox.ErrLeaseLost].
+func (s *sqlLeases) renew(ctx context.Context, key inbox.Key, lease delivery.Lease, d time.Duration) error {
+	return s.changeLease(ctx, "renew_lease", key, lease, d.Microseconds())
+}
+
+// complete marks the leased message as processed, or returns [inbox.ErrLeaseLost].
+func (s *sqlLeases) complete(ctx context.Context, key inbox.Key, lease delivery.Lease) error {
+	return s.changeLease(ctx, "complete_lease", key, lease)
+}
+
+// release ends the lease of an unprocessed message, or returns [inbox.ErrLeaseLost].
+func (s *sqlLeases) release(ctx context.Context, key inbox.Key, lease delivery.Lease) error {
+	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
+	// nack, so it only needs to know that the handler has stored no outcome.
+	if c := acceptedClaim(s.db.Work(), key); c != nil {
+		c.noteRolledBack()
+		return nil
+	}
+	return s.changeLease(ctx, "release_lease", key, lease)
+}
+
+// releaseIfHeld deletes the inbox row of a broker's message if it still has the lease. A lost lease is no error. The
+// transaction of ctx must have table scans disabled.
+func (s *sqlLeases) releaseIfHeld(ctx context.Context, consumer, id string, lease delivery.Lease) error {
+	_, err := s.db.Exec(ctx, "release_lease", consumer, id, lease.Receipt)
+	return err
 }

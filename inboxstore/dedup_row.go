@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -76,4 +77,23 @@ func (s *sqlDedup) peekRow(ctx context.Context, key inbox.Key) (inboxRow, error)
 // findArgs returns the arguments of the statement find_first.
 func findArgs(key inbox.Key) []any {
 	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+}
+
+// inboxState returns the state of a message's inbox row, or "" if there is no row.
+func (s *sqlDedup) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
+	_, err = s.db.Row(ctx, stmtReadInboxState, []any{consumer, id}, &state)
+	return state, err
+}
+
+// deleteInboxRow deletes a message's inbox row, in the transaction of ctx.
+func (s *sqlDedup) deleteInboxRow(ctx context.Context, consumer, id string) error {
+	_, err := s.db.Exec(ctx, stmtDeleteInboxRow, consumer, id)
+	return err
+}
+
+// setProcessed marks the inbox row with the ID of key as processed at the given time, in the transaction of ctx. It
+// reports whether the row was in the state from. A row without a digest gets that of key, which may be 0.
+func (s *sqlDedup) setProcessed(ctx context.Context, key inbox.Key, from string, at time.Time) (updated bool, err error) {
+	n, err := s.db.Exec(ctx, stmtSetInboxProcessed, key.Consumer, key.MessageID, from, at.UnixMicro(), knownid.Arg(key.Digest))
+	return n > 0, err
 }

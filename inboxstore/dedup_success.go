@@ -33,33 +33,12 @@ func (s sqlProtocol) StoreSuccess(ctx context.Context, key inbox.Key) error {
 	if err := errors.Join(key.Validate(), s.Validate()); err != nil {
 		return err
 	}
-
-	var intake *rowformat.Intake
-	if claim := deliveredRow(ctx); claim != nil {
-		// The store that has the message's row also cancels it and runs its hook.
-		if !claim.belongsTo(s.dedup.db.Work()) {
-			return claim.store.protocol().StoreSuccess(ctx, key)
-		}
-		intake = claim.stored.Intake
-	}
-
-	err := s.dedup.db.InNewTx(ctx, func(ctx context.Context) error {
-		finished, err := s.dedup.isProcessedOrErased(ctx, key)
-		if err != nil {
-			return err
-		}
-		if finished {
-			return nil
-		}
-
-		return s.dedup.storeSuccess(ctx, key, intake)
-	})
-	return wrap("store success", err)
+	return s.hooks.storeSuccessSeparately(ctx, key)
 }
 
 // isProcessedOrErased reports whether a message needs no stored success. The key of an erased one must not be stored
 // again.
-func (s *sqlDedup) isProcessedOrErased(ctx context.Context, key inbox.Key) (bool, error) {
+func (s *hookRecords) isProcessedOrErased(ctx context.Context, key inbox.Key) (bool, error) {
 	// An erasure deletes every row of a "reused-" message, which exists only as a stored row.
 	if rowformat.IsReused(key.MessageID) {
 		stored, err := s.isStoredUnfinished(ctx, key)
@@ -67,7 +46,7 @@ func (s *sqlDedup) isProcessedOrErased(ctx context.Context, key inbox.Key) (bool
 	}
 
 	// It marks any other message as processed.
-	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
+	state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
 	return state == inboxProcessed, err
 }
 
@@ -85,8 +64,8 @@ func hookRecordKeys(key inbox.Key, intake *rowformat.Intake) []inbox.Key {
 //
 // It updates a record that is already marked too. A concurrent duplicate that reads from a snapshot then gets a
 // serialization failure instead of missing the dead letter of this transaction; see [sqlDedup.probeHookRecords].
-func (s *sqlDedup) storeSuccess(ctx context.Context, key inbox.Key, intake *rowformat.Intake) error {
-	duplicates, err := s.findFailedDuplicates(ctx, key)
+func (s *hookRecords) storeSuccess(ctx context.Context, key inbox.Key, intake *rowformat.Intake) error {
+	duplicates, err := s.dedup.findFailedDuplicates(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -163,8 +142,8 @@ func (s *sqlDedup) readSucceededLetters(ctx context.Context, key inbox.Key) (let
 }
 
 // ensureHookRecord inserts a hook record with the ID of hookKey, unless one exists, and reports whether it did.
-func (s *sqlDedup) ensureHookRecord(ctx context.Context, hookKey inbox.Key) (inserted bool, err error) {
-	state, holderID, err := s.insertInboxRow(ctx, hookKey)
+func (s *hookRecords) ensureHookRecord(ctx context.Context, hookKey inbox.Key) (inserted bool, err error) {
+	state, holderID, err := s.dedup.insertInboxRow(ctx, hookKey)
 	if err != nil {
 		return false, err
 	}
@@ -181,18 +160,18 @@ func (s *sqlDedup) ensureHookRecord(ctx context.Context, hookKey inbox.Key) (ins
 
 // markHookRecord writes outcome to an existing hook record. A record without a committed hook remains one, whatever
 // outcome.compensated says, because only the insert of a record runs the hook.
-func (s *sqlDedup) markHookRecord(ctx context.Context, hookKey inbox.Key, outcome hookOutcome) error {
+func (s *hookRecords) markHookRecord(ctx context.Context, hookKey inbox.Key, outcome hookOutcome) error {
 	setSkipped := !outcome.compensated
 	_, err := s.db.Exec(ctx, "mark_hook_record", hookKey.Consumer, hookKey.MessageID, outcome.succeeded, setSkipped)
 	return err
 }
 
 // hasSucceeded reports whether a success is stored for the ID or the idempotency key of key.
-func (s *sqlDedup) hasSucceeded(ctx context.Context, key inbox.Key) (bool, error) {
+func (s *hookRecords) hasSucceeded(ctx context.Context, key inbox.Key) (bool, error) {
 	messages := []inbox.Key{key}
 
 	if key.IdempotencyKey != "" {
-		state, holderID, err := s.find(ctx, hookKeyOf(key))
+		state, holderID, err := s.dedup.find(ctx, hookKeyOf(key))
 		if err != nil {
 			return false, err
 		}
@@ -201,7 +180,7 @@ func (s *sqlDedup) hasSucceeded(ctx context.Context, key inbox.Key) (bool, error
 		}
 	}
 
-	outcomes, err := s.readHookOutcomes(ctx, messages)
+	outcomes, err := s.dedup.readHookOutcomes(ctx, messages)
 	if err != nil {
 		return false, err
 	}
@@ -248,17 +227,17 @@ func (r *record) messageKey() inbox.Key {
 }
 
 // hookOutcomesOf is like readHookOutcomes, for stored messages.
-func (s *sqlDedup) hookOutcomesOf(ctx context.Context, records []*record) ([]hookOutcome, error) {
+func (s *hookRecords) hookOutcomesOf(ctx context.Context, records []*record) ([]hookOutcome, error) {
 	messages := make([]inbox.Key, len(records))
 	for i, r := range records {
 		messages[i] = r.messageKey()
 	}
-	return s.readHookOutcomes(ctx, messages)
+	return s.dedup.readHookOutcomes(ctx, messages)
 }
 
 // retainSuccesses prepares the deletion of the records' failure counts, in which an earlier release has stored
 // successes. It stores those in hook records.
-func (s *sqlDedup) retainSuccesses(ctx context.Context, records ...*record) error {
+func (s *hookRecords) retainSuccesses(ctx context.Context, records ...*record) error {
 	outcomes, err := s.hookOutcomesOf(ctx, records)
 	if err != nil {
 		return err
@@ -278,7 +257,7 @@ func (s *sqlDedup) retainSuccesses(ctx context.Context, records ...*record) erro
 
 // forgetSuccesses deletes the stored successes of dead messages that have just been discarded, so that a resend starts
 // afresh. The record of a committed hook stays.
-func (s *sqlDedup) forgetSuccesses(ctx context.Context, records []*record) error {
+func (s *hookRecords) forgetSuccesses(ctx context.Context, records []*record) error {
 	outcomes, err := s.hookOutcomesOf(ctx, records)
 	if err != nil {
 		return err
@@ -311,8 +290,8 @@ func (s *sqlDedup) forgetSuccesses(ctx context.Context, records []*record) error
 
 // forgetIntakeSuccess deletes the stored success of a leased intake whose completion is committing. The record of any
 // other processed message has no effect, but an intake's would suppress the dead hook of the throttled consumer.
-func (s *sqlDedup) forgetIntakeSuccess(ctx context.Context, intake *rowformat.Intake) error {
-	outcomes, err := s.readHookOutcomes(ctx, []inbox.Key{intake.Key()})
+func (s *hookRecords) forgetIntakeSuccess(ctx context.Context, intake *rowformat.Intake) error {
+	outcomes, err := s.dedup.readHookOutcomes(ctx, []inbox.Key{intake.Key()})
 	if err != nil {
 		return err
 	}
@@ -323,8 +302,8 @@ func (s *sqlDedup) forgetIntakeSuccess(ctx context.Context, intake *rowformat.In
 }
 
 // isStoredUnfinished reports whether a row that can still run, or be replayed, has the ID of key.
-func (s *sqlDedup) isStoredUnfinished(ctx context.Context, key inbox.Key) (bool, error) {
-	copies, err := s.facts.copyIDs(ctx, key.Consumer, key.MessageID)
+func (s *hookRecords) isStoredUnfinished(ctx context.Context, key inbox.Key) (bool, error) {
+	copies, err := s.records.copyIDs(ctx, key.Consumer, key.MessageID)
 	if err != nil {
 		return false, err
 	}
@@ -340,29 +319,28 @@ func (s *sqlDedup) isStoredUnfinished(ctx context.Context, key inbox.Key) (bool,
 }
 
 // forgetSuccess removes the success from one hook record.
-func (s *sqlDedup) forgetSuccess(ctx context.Context, hookKey inbox.Key, outcome hookOutcome) error {
+func (s *hookRecords) forgetSuccess(ctx context.Context, hookKey inbox.Key, outcome hookOutcome) error {
 	if outcome.compensated {
 		return s.markHookRecord(ctx, hookKey, hookOutcome{compensated: true})
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteInboxRow, hookKey.Consumer, hookKey.MessageID)
-	return err
+	return s.dedup.deleteInboxRow(ctx, hookKey.Consumer, hookKey.MessageID)
 }
 
 // retainSuccessAtDeath is the part of Bury that concerns a success of the dead message. inFailureCount is set if an
 // earlier release has stored one. It returns [delivery.ErrHadSuccess] if Bury was asked to run the hook nevertheless.
-func (s *sqlDedup) retainSuccessAtDeath(ctx context.Context, failed *record, hook *deadHook, inFailureCount bool) error {
+func (s *sqlRetries) retainSuccessAtDeath(ctx context.Context, failed *record, hook *deadHook, inFailureCount bool) error {
 	key := hook.key
 	key.Consumer = failed.key.Consumer
 
-	inHookRecord, err := s.hasSucceeded(ctx, key)
+	inHookRecord, err := s.hooks.hasSucceeded(ctx, key)
 	if err != nil {
 		return err
 	}
 
 	// A success under the intake's name would suppress the hook too, and must not look like a compensation.
 	if !inHookRecord && hook.intake != nil && !hook.intake.Sibling {
-		inHookRecord, err = s.hasSucceeded(ctx, hook.intake.Key())
+		inHookRecord, err = s.hooks.hasSucceeded(ctx, hook.intake.Key())
 		if err != nil {
 			return err
 		}
@@ -375,5 +353,43 @@ func (s *sqlDedup) retainSuccessAtDeath(ctx context.Context, failed *record, hoo
 	if hook.fn != nil {
 		return delivery.ErrHadSuccess
 	}
-	return s.storeSuccess(ctx, key, hook.intake)
+	return s.hooks.storeSuccess(ctx, key, hook.intake)
+}
+
+// hookRecords writes and reads the hook records.
+type hookRecords struct {
+	db      *sqlrun.Runner
+	records *storedTable
+	dedup   *sqlDedup
+	facts   *sqlFacts
+}
+
+// newHookRecords returns the hook records whose statements db runs.
+func newHookRecords(db *sqlrun.Runner, records *storedTable, dedup *sqlDedup, facts *sqlFacts) *hookRecords {
+	return &hookRecords{db: db, records: records, dedup: dedup, facts: facts}
+}
+
+// storeSuccessSeparately stores the success of an unprocessed message, in a separate transaction.
+func (s *hookRecords) storeSuccessSeparately(ctx context.Context, key inbox.Key) error {
+	var intake *rowformat.Intake
+	if claim := deliveredRow(ctx); claim != nil {
+		// The store that has the message's row also cancels it and runs its hook.
+		if !claim.belongsTo(s.db.Work()) {
+			return claim.store.StoreSuccess(ctx, key)
+		}
+		intake = claim.stored.Intake
+	}
+
+	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
+		finished, err := s.isProcessedOrErased(ctx, key)
+		if err != nil {
+			return err
+		}
+		if finished {
+			return nil
+		}
+
+		return s.storeSuccess(ctx, key, intake)
+	})
+	return wrap("store success", err)
 }

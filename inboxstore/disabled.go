@@ -40,7 +40,7 @@ func (disabledProtocol) Seen(_ context.Context, key inbox.Key, _ *delivery.First
 }
 
 func (disabledProtocol) TryBeginBatch(_ context.Context, keys []inbox.Key, _ delivery.BeginOptions) ([]inbox.Outcome, error) {
-	_, err := newKeyBatch(keys)
+	err := validateBatch(keys)
 	return make([]inbox.Outcome, len(keys)), err // the zero value is Fresh
 }
 

@@ -20,7 +20,13 @@ import (
 
 // sqlFacts reads all rows about a message, across the inbox's tables. It changes and locks nothing.
 type sqlFacts struct {
-	db *sqlrun.Runner
+	db      *sqlrun.Runner
+	records *storedTable
+}
+
+// newSQLFacts returns the reader whose statements db runs.
+func newSQLFacts(db *sqlrun.Runner, records *storedTable) *sqlFacts {
+	return &sqlFacts{db: db, records: records}
 }
 
 // The tables that a fact can come from, as the statement find_message names them.
@@ -293,3 +299,29 @@ const (
 	storedProcessed = "processed"
 	storedCanceled  = "canceled"
 )
+
+// readAll is like [sqlFacts.read] for several IDs, with one statement. It sorts ids in place.
+func (s *sqlFacts) readAll(ctx context.Context, ids []string) (map[string]facts, error) {
+	slices.Sort(ids)
+
+	rowsByID := map[string]facts{}
+	err := s.db.Each(ctx, "find_messages", []any{sqlrun.JSON(slices.Compact(ids))}, func(scan sqlrun.Scan) error {
+		var id string
+		f, err := scanFact(scan, &id)
+		f.MessageID = id
+		rowsByID[id] = append(rowsByID[id], f)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for id, rows := range rowsByID {
+		rowsByID[id], err = s.interpret(ctx, rows)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	return rowsByID, nil
+}

@@ -88,32 +88,3 @@ func limitPerConsumer(messages []messageRef, limit int) []messageRef {
 		return counts[m.consumer] > limit
 	})
 }
-
-// copyIDs returns the IDs of the "ID#DIGEST" rows that hold copies of the message with the given ID, in both queues of
-// the consumer.
-func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
-	// find_copies returns the ID and metadata of each row of a queue whose ID is in the range [from, to).
-	from, to := ident.CopyRange(id)
-	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		err := s.db.Each(ctx, "find_copies", []any{queue, from, to}, func(scan sqlrun.Scan) error {
-			var rowID, metadata string
-			if err := scan(&rowID, &metadata); err != nil {
-				return err
-			}
-
-			// An application's own ID can have that form too, so the row's header must confirm that it belongs to
-			// the message.
-			var noPayload []byte
-			_, origin := rowformat.Parse(queue, rowID, noPayload, metadata)
-			if ident.MessageIDOfRow(rowID, origin) == id {
-				ids = append(ids, rowID)
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	return ids, nil
-}

@@ -63,7 +63,7 @@ func (s *sqlFacts) computeMissingDigests(ctx context.Context, rows facts) error 
 			continue
 		}
 
-		digest, err := computeMissingDigest(ctx, s.db, f.Seq)
+		digest, err := s.records.computeMissingDigest(ctx, f.Seq)
 		if err != nil {
 			return err
 		}

@@ -19,20 +19,23 @@ import (
 // row are inserted together, deleted together when the message becomes dead, and inserted again by a replay.
 // A death leaves the intake's row in place if its handler has had other effects; see [rowformat.Intake.Retained].
 type sqlIntakes struct {
-	db      *sqlrun.Runner
-	dedup   *sqlDedup
-	callers *delivery.IntakeCallers
+	db       *sqlrun.Runner
+	records  *storedTable
+	failures *sqlFailures
+	dedup    *sqlDedup
+	callers  *delivery.IntakeCallers
 }
 
-func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
-	return sqlIntakes{db: db, dedup: dedup, callers: new(delivery.IntakeCallers)}
+// newSQLIntakes returns the component whose statements db runs.
+func newSQLIntakes(db *sqlrun.Runner, records *storedTable, dedup *sqlDedup, failures *sqlFailures) *sqlIntakes {
+	return &sqlIntakes{db: db, records: records, dedup: dedup, failures: failures, callers: new(delivery.IntakeCallers)}
 }
 
 // deleteInboxRow deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it.
 // It also deletes the message's failure count in the intake, and the reservations of its idempotency key in the target.
 //
 // A retained row stays. The argument in is nil if the message has passed no intake.
-func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) error {
+func (s *sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) error {
 	if in.HasRow() && !in.Retained {
 		if err := s.deleteRowAndFailureCount(ctx, in); err != nil {
 			return err
@@ -41,29 +44,27 @@ func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) er
 	return s.releaseKeys(ctx, in.Reservations())
 }
 
-func (s sqlIntakes) deleteRowAndFailureCount(ctx context.Context, in *rowformat.Intake) error {
+func (s *sqlIntakes) deleteRowAndFailureCount(ctx context.Context, in *rowformat.Intake) error {
 	// The message may have failed in the intake before it was stored. Only the inbox row hides that failure count from
 	// lists, so the count is deleted too. The exception is a second delivery that awaits a retry in
 	// the intake's retry queue, which still needs the count.
-	var retryState string
-	args := []any{rowformat.RetryQueue(in.Consumer), in.MessageID}
-	if _, err := s.db.Row(ctx, "find_record", args, new(int64), &retryState); err != nil {
+	_, retryState, err := s.records.findRecord(ctx, rowformat.RetryQueue(in.Consumer), in.MessageID)
+	if err != nil {
 		return err
 	}
 	if retryState != storedPending {
-		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, in.Consumer, in.MessageID); err != nil {
+		if err := s.failures.deleteCount(ctx, in.Consumer, in.MessageID); err != nil {
 			return err
 		}
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteInboxRow, in.Consumer, in.MessageID)
-	return err
+	return s.dedup.deleteInboxRow(ctx, in.Consumer, in.MessageID)
 }
 
 // restoreInboxRow undoes deleteInboxRow. It returns false if another message has taken the original idempotency key,
 // in the intake or in the target. The target's deduplication cannot always detect that, because the stored message can
 // have another tenant or key. If the intake does not deduplicate, it inserts nothing and returns true.
-func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (bool, error) {
+func (s *sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (bool, error) {
 	if !in.HasRow() {
 		return true, nil
 	}
@@ -89,15 +90,15 @@ func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (
 
 	// The message stays dead, so it must not keep its ID and key in the intake.
 	if state == inboxInserted {
-		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, in.Consumer, in.MessageID)
+		err = s.dedup.deleteInboxRow(ctx, in.Consumer, in.MessageID)
 	}
 	return false, err
 }
 
-// Return implements [delivery.IntakeClaim]. publish sends a message from an intake back to a broker. Return
+// Return calls publish, which sends the claimed message from an intake back to a broker. Return
 // first deletes the message's inbox row in the intake, which would otherwise skip the returning message as a
 // duplicate. If publish fails, Return inserts that row again.
-func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
+func (s *sqlIntakes) Return(ctx context.Context, c *rowClaim, publish func() error) error {
 	in := c.stored.Intake
 
 	// There is no row to delete for a message in the retry queue, or for one without an inbox row in an intake.
@@ -105,9 +106,8 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 		return publish()
 	}
 
-	intakes := c.store.queue.intakes
-	deleteRow := func(ctx context.Context) error { return intakes.deleteInboxRow(ctx, in) }
-	if err := intakes.commitIfLeased(ctx, c, deleteRow); err != nil {
+	deleteRow := func(ctx context.Context) error { return s.deleteInboxRow(ctx, in) }
+	if err := s.commitIfLeased(ctx, c, deleteRow); err != nil {
 		return err
 	}
 
@@ -117,8 +117,8 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	}
 
 	// The message stays in the target, so it needs its row in the intake again.
-	restoreErr := intakes.commitIfLeased(ctx, c, func(ctx context.Context) error {
-		_, err := intakes.restoreInboxRow(ctx, in)
+	restoreErr := s.commitIfLeased(ctx, c, func(ctx context.Context) error {
+		_, err := s.restoreInboxRow(ctx, in)
 		return err
 	})
 	return errors.Join(publishErr, restoreErr)
@@ -131,7 +131,7 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 // could deadlock.
 //
 // It runs even if ctx is canceled, so that Return can restore the inbox row after a canceled publish.
-func (s sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func(context.Context) error) error {
+func (s *sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
@@ -140,13 +140,11 @@ func (s sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func
 			return err
 		}
 
-		// lock_record locks and returns the stored row only if the lease token is current. Its columns are not needed.
-		args := []any{claim.lease.Seq, claim.lease.Receipt}
-		stillLeased, err := s.db.Row(ctx, "lock_record", args, new(record).lockScanDest()...)
+		stillLeased, err := s.records.lockRow(ctx, claim.lease)
 		if err != nil {
 			return err
 		}
-		if !stillLeased {
+		if stillLeased == nil {
 			return inbox.ErrLeaseLost // rolls back the writes of fn
 		}
 		return nil

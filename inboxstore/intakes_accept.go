@@ -189,7 +189,7 @@ func (q intakeQueue) readIfCompensated(ctx context.Context, predecessor *record)
 // must not be dropped as ignored.
 func (q intakeQueue) replaceDead(ctx context.Context, deadSeq, resentSeq int64) error {
 	replace := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		if _, err := queryConsumers(ctx, q.db, "discard_dead", seqList(deadSeq)); err != nil {
+		if _, err := q.records.deleteDead(ctx, deadSeq); err != nil {
 			return err
 		}
 
@@ -204,7 +204,7 @@ func (q intakeQueue) replaceDead(ctx context.Context, deadSeq, resentSeq int64) 
 func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
 	if q.opts.CompletesLease && in.HasRow() {
-		forget := func(ctx context.Context) error { return q.dedup.forgetIntakeSuccess(ctx, &in) }
+		forget := func(ctx context.Context) error { return q.hooks.forgetIntakeSuccess(ctx, &in) }
 		if err := q.db.WithoutScansThenRestore(forget)(ctx); err != nil {
 			return rowformat.Origin{}, err
 		}
@@ -218,7 +218,7 @@ func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) 
 		in.Hooked = isProcessedOrAccepted(state)
 
 		if !in.Hooked {
-			in.Hooked, err = q.dedup.hookCommittedUnderFormerName(ctx, in.Consumer, in.Key())
+			in.Hooked, err = q.hooks.hookCommittedUnderFormerName(ctx, in.Consumer, in.Key())
 			if err != nil {
 				return rowformat.Origin{}, err
 			}
@@ -261,18 +261,8 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 
 // findUnprocessed returns the target's unprocessed row with the given ID, or nil.
 func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, error) {
-	r := record{key: inbox.Key{Consumer: q.opts.Target, MessageID: id}}
-	var payload []byte
-	found, err := q.db.Row(ctx, "find_unprocessed", []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.rawMetadata)
-	if err != nil {
-		return nil, wrap("accept", err)
-	}
-	if !found {
-		return nil, nil
-	}
-
-	r.message, r.origin = rowformat.Parse(q.opts.Target, id, payload, r.rawMetadata)
-	return &r, nil
+	r, err := q.records.findUnprocessed(ctx, q.opts.Target, id)
+	return r, wrap("accept", err)
 }
 
 // isResend reports whether e duplicates predecessor with the content that the intake has received, which the
@@ -306,7 +296,7 @@ func (q intakeQueue) isResend(ctx context.Context, e outboxstore.Envelope, prede
 // readWhole returns all columns of the row of predecessor, or nil if that row is gone.
 func (q intakeQueue) readWhole(ctx context.Context, predecessor *record) (whole *record, err error) {
 	err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		whole, err = readRecord(ctx, q.db, predecessor.seq)
+		whole, err = q.records.readRecord(ctx, predecessor.seq)
 		return err
 	})(ctx)
 	return whole, err
@@ -429,7 +419,7 @@ func (q intakeQueue) storeConflict(ctx context.Context, m *intakeMessage, letter
 	letter.details.Origin = m.origin
 	letter.details.Intake = m.origin.Intake.WithoutRow()
 
-	err := q.insertDead(ctx, letter.dead, letter.details)
+	err := q.retries.insertDead(ctx, letter.dead, letter.details)
 	if errors.Is(err, delivery.ErrDuplicate) { // an operator has already replayed this dead letter
 		return nil
 	}
@@ -543,11 +533,16 @@ func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
 
 // isSameIntake reports whether other names this intake, by its current or its former name.
 func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
-	former, _ := q.dedup.allFormerNames.Load(q.opts.Intake.Consumer)
-	return other.Consumer == q.opts.Intake.Consumer || former == other.Consumer
+	former := q.dedup.formerName(q.opts.Intake.Consumer)
+	return other.Consumer == q.opts.Intake.Consumer || (former != "" && other.Consumer == former)
 }
 
 // namesSameIntakeRow reports whether other, which may be nil, names the inbox row of this delivery.
 func (q intakeQueue) namesSameIntakeRow(other *rowformat.Intake) bool {
 	return other.HasRow() && q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
+}
+
+// forIntake returns the queue for one call of Accept by throttle.Intake.
+func (s *sqlQueue) forIntake(opts delivery.IntakeOptions) intakeQueue {
+	return intakeQueue{sqlQueue: s, opts: opts}
 }

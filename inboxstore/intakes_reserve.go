@@ -20,7 +20,7 @@ import (
 // those that it has inserted, and returns that key as taken.
 //
 // Another intake's reservation is no obstacle, because intakes that change the tenant do not share their keys.
-func (s sqlIntakes) reserveKeys(ctx context.Context, in *rowformat.Intake) (inserted []inbox.Key, taken *inbox.Key, err error) {
+func (s *sqlIntakes) reserveKeys(ctx context.Context, in *rowformat.Intake) (inserted []inbox.Key, taken *inbox.Key, err error) {
 	for _, key := range in.Reservations() {
 		firsts := new(delivery.Firsts)
 		outcome, _, err := s.dedup.deduplicate(ctx, key, delivery.BeginOptions{Firsts: firsts})
@@ -42,14 +42,14 @@ func (s sqlIntakes) reserveKeys(ctx context.Context, in *rowformat.Intake) (inse
 }
 
 // releaseKeys deletes the inbox rows of reservations.
-func (s sqlIntakes) releaseKeys(ctx context.Context, reservations []inbox.Key) error {
+func (s *sqlIntakes) releaseKeys(ctx context.Context, reservations []inbox.Key) error {
 	if len(reservations) == 0 {
 		return nil
 	}
 
 	return s.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		for _, key := range reservations {
-			if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID); err != nil {
+			if err := s.dedup.deleteInboxRow(ctx, key.Consumer, key.MessageID); err != nil {
 				return err
 			}
 		}

@@ -17,7 +17,7 @@ import (
 // CountWrites implements [delivery.IntakeStore]. It returns the database's count of the writes on the transaction's
 // connection. An intake compares two counts to detect that its function has had other effects. The count is unknown if
 // the statement returns no row.
-func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
+func (s *sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
 	// Each row is a named counter. MySQL has one for each kind of write, so they are added up.
 	var count delivery.WriteCount
 	err := s.db.Each(ctx, "count_writes", nil, func(scan sqlrun.Scan) error {
@@ -39,11 +39,11 @@ func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error
 }
 
 // Callers implements [delivery.IntakeStore].
-func (s sqlIntakes) Callers() *delivery.IntakeCallers { return s.callers }
+func (s *sqlIntakes) Callers() *delivery.IntakeCallers { return s.callers }
 
 // Retain implements [delivery.IntakeStore]. It makes the intake's inbox row outlast the death of the target's
 // message, so that a redelivery does not repeat the intake's other effects.
-func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.Intake) error {
+func (s *sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.Intake) error {
 	// If the target has skipped the message as a duplicate, Accept has deleted the intake's inbox row, so it is
 	// inserted again. If the row still exists, restoreInboxRow changes nothing.
 	if _, err := s.restoreInboxRow(ctx, &in); err != nil {
@@ -59,27 +59,22 @@ func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.
 // setRetained sets [rowformat.Intake.Retained] in the delivery header of the target's unprocessed row with the given
 // ID. That header is part of the row's metadata, and records which intake has stored the message. setRetained does
 // nothing unless the header has the same consumer and message ID as the argument in.
-func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowformat.Intake, escape escapeFunc) error {
-	var seq int64
-	var metadata string
-
-	// The two unused columns are the state and the payload.
-	found, err := s.db.Row(ctx, "find_unprocessed", []any{target, id}, &seq, new(string), new([]byte), &metadata)
+func (s *sqlIntakes) setRetained(ctx context.Context, target, id string, in rowformat.Intake, escape escapeFunc) error {
+	stored, err := s.records.findUnprocessed(ctx, target, id)
 	if err != nil {
 		return err
 	}
-	if !found {
+	if stored == nil {
 		return nil
 	}
 
-	_, origin := rowformat.Parse(target, id, nil, metadata)
-	from := origin.Intake
+	from := stored.origin.Intake
 	sameMessage := from.HasRow() && from.Consumer == in.Consumer && from.MessageID == in.MessageID
 	if !sameMessage || from.Retained {
 		return nil
 	}
 
-	r, err := s.lockUnleased(ctx, seq)
+	r, err := s.records.lockUnleased(ctx, stored.seq)
 	if err != nil {
 		return err
 	}
@@ -92,29 +87,5 @@ func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowfo
 	}
 
 	r.origin.Intake.Retained = true
-	return s.relabel(ctx, r, escape)
-}
-
-// lockUnleased locks and loads the stored message with the row number seq, without its payload. It returns nil if the
-// row is gone or has an unexpired lease.
-func (s sqlIntakes) lockUnleased(ctx context.Context, seq int64) (*record, error) {
-	const noLeaseToken = "" // makes lock_record select only a row without a current lease
-
-	r := &record{seq: seq}
-	found, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, r.lockScanDest()...)
-	if err != nil {
-		return nil, err
-	}
-	if !found {
-		return nil, nil
-	}
-
-	r.decode()
-	return r, nil
-}
-
-// relabel saves the message ID, the delivery header and the error of r, whose row the caller has locked.
-func (s sqlIntakes) relabel(ctx context.Context, r *record, escape escapeFunc) error {
-	_, err := s.db.Exec(ctx, "relabel_record", r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
-	return err
+	return s.records.relabel(ctx, r, escape)
 }

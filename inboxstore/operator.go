@@ -2,57 +2,42 @@ package inboxstore
 
 import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // operatorFiles lists the SQL files of Cancel, Reschedule, Erase and ForgetProcessed, and of missing digests.
 var operatorFiles = []string{"inbox_cancel.sql", "inbox_erase.sql", "inbox_forget.sql", "digests.sql"}
 
-// sqlOperator runs the operator's commands. Each operator_*.go file holds one group of commands.
+// sqlOperator lists, finds and changes dead and retrying messages.
 type sqlOperator struct {
 	db        *sqlrun.Runner
+	records   *storedTable
 	dedup     *sqlDedup
-	queue     *sqlQueue
-	retries   *sqlRetries
-	retention *sqlRetention
 	facts     *sqlFacts
-	observers runningConsumers // the consumers that run in this process, which ForgetProcessed checks
-
-	pauses    *pauses.Table            // the paused consumers
-	states    *msgstate.Reader         // tells Find why a message is not running
-	routers   *activity.HeartbeatTable // the heartbeats, from which ForgetProcessed learns which consumers run
-	throttles *sqlrun.Runner           // erases a tenant from the tables of package router/throttle
-
-	// These name statements that not every database needs, and are otherwise [sqlrun.NoStatement].
-	swapLockTimeout string // sets the transaction's lock timeout, and returns the previous one
-	listWriters     string // lists the open transactions that have written inbox rows
+	listeners *listeners
+	retries   *sqlRetries
+	states    *msgstate.Reader // tells Find why a message is not running
 }
 
-func newSQLOperator(
-	db *sqlrun.Runner,
-	dedup *sqlDedup,
-	queue *sqlQueue,
-	retries *sqlRetries,
-	retention *sqlRetention,
-	facts *sqlFacts,
-	paused *pauses.Table,
-) *sqlOperator {
-	work := db.Work()
+// operatorParts are the components on which a [sqlOperator] builds.
+type operatorParts struct {
+	Records   *storedTable
+	Dedup     *sqlDedup
+	Facts     *sqlFacts
+	Listeners *listeners
+	Retries   *sqlRetries
+}
+
+// newSQLOperator returns the operator whose statements db runs.
+func newSQLOperator(db *sqlrun.Runner, parts operatorParts) *sqlOperator {
 	return &sqlOperator{
-		db:              db,
-		dedup:           dedup,
-		queue:           queue,
-		retries:         retries,
-		retention:       retention,
-		facts:           facts,
-		pauses:          paused,
-		states:          msgstate.NewReader(work, storage.Inbox),
-		routers:         activity.NewHeartbeatTable(work),
-		throttles:       sqlrun.New(work, "throttle_operator.sql"),
-		swapLockTimeout: db.FirstAvailable("lock_wait"),
-		listWriters:     db.FirstAvailable("writers"),
+		db:        db,
+		records:   parts.Records,
+		dedup:     parts.Dedup,
+		facts:     parts.Facts,
+		listeners: parts.Listeners,
+		retries:   parts.Retries,
+		states:    msgstate.NewReader(db.Work(), storage.Inbox),
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -54,11 +54,11 @@ import (
 // Except on SQLite, Cancel waits about 300 ms before it reports a claimed message as running, because
 // a lease renewal also locks the message.
 func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
-	r := changeRequest{consumer: consumer, id: messageID, cancel: true}
-	if err := errors.Join(r.validate(), s.Validate()); err != nil {
+	if err := s.Validate(); err != nil {
 		return inbox.ChangeResult{}, err
 	}
-	return s.operator.cancelOrReschedule(ctx, r)
+
+	return s.canceler.cancel(ctx, consumer, messageID)
 }
 
 // Reschedule sets the due time of a consumer's stored message that is pending, scheduled or
@@ -69,16 +69,67 @@ func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.C
 //
 // Messages from a broker overtake an accepted message that has not run yet, until its new due time.
 func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	r := changeRequest{consumer: consumer, id: messageID, due: due}
-	if err := errors.Join(r.validate(), s.Validate()); err != nil {
+	if err := s.Validate(); err != nil {
 		return inbox.ChangeResult{}, err
 	}
-	return s.operator.rescheduleWithCopies(ctx, r)
+
+	return s.canceler.reschedule(ctx, consumer, messageID, due)
 }
 
-// rescheduleWithCopies reschedules a message, and then its copies. A copy is a further retrying row for the same
+// canceler cancels and reschedules stored messages.
+type canceler struct {
+	db        *sqlrun.Runner
+	locks     *lockLimiter
+	records   *storedTable
+	dedup     *sqlDedup
+	facts     *sqlFacts
+	hooks     *hookRecords
+	failures  *sqlFailures
+	listeners *listeners
+}
+
+// cancelParts are the components on which a [canceler] builds.
+type cancelParts struct {
+	Locks     *lockLimiter
+	Records   *storedTable
+	Dedup     *sqlDedup
+	Facts     *sqlFacts
+	Hooks     *hookRecords
+	Failures  *sqlFailures
+	Listeners *listeners
+}
+
+// newCanceler returns the canceler whose statements db runs.
+func newCanceler(db *sqlrun.Runner, parts cancelParts) *canceler {
+	return &canceler{
+		db:        db,
+		locks:     parts.Locks,
+		records:   parts.Records,
+		dedup:     parts.Dedup,
+		facts:     parts.Facts,
+		hooks:     parts.Hooks,
+		failures:  parts.Failures,
+		listeners: parts.Listeners,
+	}
+}
+
+// cancel implements inboxstore.Store.Cancel.
+func (s *canceler) cancel(ctx context.Context, consumer, id string) (inbox.ChangeResult, error) {
+	r := changeRequest{consumer: consumer, id: id, cancel: true}
+	if err := r.validate(); err != nil {
+		return inbox.ChangeResult{}, err
+	}
+	return s.cancelOrReschedule(ctx, r)
+}
+
+// reschedule reschedules a message, and then its copies. A copy is a further retrying row for the same
 // message, stored under an ID of the form "ID#DIGEST" because it could not share the message's row.
-func (s *sqlOperator) rescheduleWithCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
+func (s *canceler) reschedule(ctx context.Context, consumer, id string, due time.Time) (inbox.ChangeResult, error) {
+	r := changeRequest{consumer: consumer, id: id, due: due}
+	if err := r.validate(); err != nil {
+		return inbox.ChangeResult{}, err
+	}
+
 	result, err := s.cancelOrReschedule(ctx, r)
 	if err != nil {
 		return result, err
@@ -89,7 +140,7 @@ func (s *sqlOperator) rescheduleWithCopies(ctx context.Context, r changeRequest)
 
 	var ids []string
 	err = s.db.Do(ctx, func(ctx context.Context) (err error) {
-		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
+		ids, err = s.records.copyIDs(ctx, r.consumer, r.id)
 		return err
 	})
 	if err != nil {
@@ -173,7 +224,7 @@ func (e tooLateError) Error() string { return "the message is " + string(e) }
 // reads the message's rows without locks, and locks and changes them only if their state allows that. If the rows
 // change in between, a step returns errRowsChanged, and retryIfRowsChanged starts again. A new transaction uses Read
 // Committed, so that the second read under the locks sees such a change.
-func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+func (s *canceler) cancelOrReschedule(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	// A lock timeout often means that a handler has started the message, which is a result and not an error. After
 	// one, the function sets lockTimeoutErr and calls try once more, only to read the state. That call reports the
 	// state if the message is no longer changeable, and otherwise returns lockTimeoutErr.
@@ -209,7 +260,7 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 
 			stateBefore = state
 			result = r.changedResult(state)
-			return s.withLockWait(ctx, s.dedup.lockWait, func() error { return s.applyChange(ctx, r, c) })
+			return s.locks.withLockWait(ctx, s.locks.wait, func() error { return s.applyChange(ctx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
 	}
 
@@ -237,9 +288,9 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 }
 
 // applyChange locks the rows in c, and cancels or reschedules their message.
-func (s *sqlOperator) applyChange(ctx context.Context, r changeRequest, c *messageRows) error {
+func (s *canceler) applyChange(ctx context.Context, r changeRequest, c *messageRows) error {
 	// Either change can make a message claimable: this one, or the next with its ordering key.
-	s.queue.wakeAfterCommit(ctx, r.consumer)
+	s.listeners.wakeAfterCommit(ctx, r.consumer)
 	if r.cancel {
 		return s.cancelPending(ctx, c)
 	}
@@ -266,14 +317,14 @@ func (s *sqlOperator) applyChange(ctx context.Context, r changeRequest, c *messa
 	// The messages that a pause has stored share a generated ordering key. A message that is due in the future loses
 	// that key, or it would block all the others.
 	if due > now {
-		return s.retries.failures.clearBacklogKey(ctx, r.consumer, r.id)
+		return s.records.clearBacklogKey(ctx, r.consumer, r.id)
 	}
 
 	return nil
 }
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
-func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
+func (s *canceler) cancelPending(ctx context.Context, c *messageRows) error {
 	// The failure count is deleted first, because Postpone and Bury also lock the count
 	// first, and the same order prevents deadlocks. It is skipped if there is no count, because deleting a missing
 	// row would lock a gap at Repeatable Read on MySQL and MariaDB.
@@ -282,7 +333,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 		if err := s.requireNoSuccess(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
-		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {
+		if err := s.failures.deleteCount(ctx, c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -307,7 +358,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 	// The inbox row gets the message's digest, so that a different message with the ID is not skipped.
 	row := c.currentRow()
 	if row.digest == 0 {
-		digest, err := storeMissingDigest(ctx, s.db, row.Seq)
+		digest, err := s.records.storeMissingDigest(ctx, row.Seq)
 		if err != nil {
 			return err
 		}
@@ -318,7 +369,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again. Inserting the
 		// inbox rows detects such a delivery, and makes later ones duplicates.
 		reserveKey := func(key inbox.Key) error { return s.reserveKey(ctx, c.id, key) }
-		if err := c.reserveKeys(row, reserveKey); err != nil {
+		if err := reserveAllKeys(c, row, reserveKey); err != nil {
 			return err
 		}
 	}
@@ -339,8 +390,8 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 
 // requireNoSuccess returns [delivery.ErrHadSuccess] if the leased handler of a message has succeeded. A cancellation
 // would hide the effect of its remote call.
-func (s *sqlOperator) requireNoSuccess(ctx context.Context, key inbox.Key) error {
-	succeeded, err := s.dedup.hasSucceeded(ctx, key)
+func (s *canceler) requireNoSuccess(ctx context.Context, key inbox.Key) error {
+	succeeded, err := s.hooks.hasSucceeded(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -353,7 +404,7 @@ func (s *sqlOperator) requireNoSuccess(ctx context.Context, key inbox.Key) error
 // reserveKey inserts an inbox row for key, which is one of the keys under which the message id is deduplicated. That
 // message is being canceled. reserveKey returns a tooLateError if another delivery has the key and cannot be stopped.
 // It also cancels an accepted duplicate, which would otherwise run instead of the message.
-func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
+func (s *canceler) reserveKey(ctx context.Context, id string, key inbox.Key) error {
 	// If an inbox row already has the ID or the idempotency key, the result is that row.
 	first, err := s.dedup.insertOrRead(ctx, key)
 	state := first.state
@@ -417,7 +468,7 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 // markCanceled records the cancellation. It sets the inbox row to processed and the stored row seq to
 // canceled, and deletes the message's other queued rows. The caller has locked the rows, and has inserted an inbox
 // row if c has none. An inbox row without a digest gets digest, which may be 0.
-func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq, digest int64) error {
+func (s *canceler) markCanceled(ctx context.Context, c *messageRows, seq, digest int64) error {
 	// from is the state in which the update expects the inbox row. A row that the caller has just inserted
 	// is already processed, and gets only its time.
 	from := inboxProcessed
@@ -426,11 +477,12 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq, dig
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	updated, err := s.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro(), knownid.Arg(digest))
+	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Digest: digest}
+	updated, err := s.dedup.setProcessed(ctx, key, from, c.inboxRowTime())
 	if err != nil {
 		return err
 	}
-	if updated == 0 && c.inboxRow != nil {
+	if !updated && c.inboxRow != nil {
 		return errRowsChanged
 	}
 
@@ -449,13 +501,13 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq, dig
 
 // moveDisplacedDead moves the displaced dead rows of c to their "reused-" IDs, and removes them from c. The main queue
 // has one row per ID, and the caller needs that for the message that holds the ID.
-func (s *sqlOperator) moveDisplacedDead(ctx context.Context, c *messageRows) error {
+func (s *canceler) moveDisplacedDead(ctx context.Context, c *messageRows) error {
 	isDisplacedDead := func(f *fact) bool { return f.displaced && f.state == storedDead }
 	for _, row := range c.stored {
 		if !isDisplacedDead(row) {
 			continue
 		}
-		if _, err := moveToReusedID(ctx, s.db, row.Seq); err != nil {
+		if _, err := s.records.moveToReusedID(ctx, row.Seq); err != nil {
 			return err
 		}
 	}
@@ -465,7 +517,7 @@ func (s *sqlOperator) moveDisplacedDead(ctx context.Context, c *messageRows) err
 }
 
 // deleteOtherQueuedRows deletes the queued rows of c, except row seq.
-func (s *sqlOperator) deleteOtherQueuedRows(ctx context.Context, c *messageRows, seq int64) (err error) {
+func (s *canceler) deleteOtherQueuedRows(ctx context.Context, c *messageRows, seq int64) (err error) {
 	rows := c.queuedRows()
 	for _, other := range rows {
 		if other.Seq == seq {
@@ -476,9 +528,9 @@ func (s *sqlOperator) deleteOtherQueuedRows(ctx context.Context, c *messageRows,
 		if sharesQueue {
 			// stmtDeleteStoredRow deletes by queue and ID, so it would delete row seq too. Only a dead row can share
 			// the queue (see superseded in dialect/mysql/dead.sql), and discard_dead deletes such a row by its number.
-			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
+			_, err = s.records.deleteDead(ctx, other.Seq)
 		} else {
-			_, err = s.db.Exec(ctx, stmtDeleteStoredRow, other.queue, c.id)
+			_, err = s.records.deleteInQueue(ctx, other.queue, c.id)
 		}
 		if err != nil {
 			return err

@@ -127,9 +127,9 @@ func (c *messageRows) partKeys(row *fact) (keys []inbox.Key) {
 	return keys
 }
 
-// reserveKeys calls reserveKey for each key of a message that is being canceled, and stops at the first error. It
+// reserveAllKeys calls reserveKey for each key of a message that is being canceled, and stops at the first error. It
 // ignores the error that a part is already processed, because the other parts can still be stopped.
-func (c *messageRows) reserveKeys(row *fact, reserveKey func(inbox.Key) error) error {
+func reserveAllKeys(c *messageRows, row *fact, reserveKey func(inbox.Key) error) error {
 	own := c.ownKeys(row)
 	for i, key := range append(own, c.partKeys(row)...) {
 		err := reserveKey(key)

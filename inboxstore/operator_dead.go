@@ -37,6 +37,18 @@ type DeadRow struct {
 	Compensated, Succeeded bool `json:",omitempty"`
 }
 
+// deadRow describes a dead message.
+// It converts to inboxstore.DeadRow, which describes the fields.
+type deadRow struct {
+	Seq                    int64
+	Consumer               string
+	Envelope               outboxstore.Envelope
+	Attempts               int
+	LastError              string
+	DiedAt                 time.Time
+	Compensated, Succeeded bool
+}
+
 // DeadFilter selects dead or retrying messages. A message must match every field that is set. The
 // zero value matches all messages.
 type DeadFilter struct {
@@ -67,12 +79,26 @@ type DeadFilter struct {
 	IncludeSucceeded bool
 }
 
+// deadFilter selects dead or retrying messages.
+// It converts to inboxstore.DeadFilter, which describes the fields.
+type deadFilter struct {
+	Consumer, Topic    string
+	Tenant             string
+	Error              string
+	Group              string
+	Age                time.Duration
+	After              int64
+	Limit              int
+	IncludeCompensated bool
+	IncludeSucceeded   bool
+}
+
 // MaxPage is the maximum number of rows that are listed in one call, or changed in one
 // transaction.
 const MaxPage = outboxstore.MaxPage
 
 // setDefaultsAndValidate sets the default limit, and returns all validation errors joined in one.
-func (f *DeadFilter) setDefaultsAndValidate() error {
+func (f *deadFilter) setDefaultsAndValidate() error {
 	if f.Limit == 0 {
 		f.Limit = 100
 	}
@@ -90,7 +116,7 @@ func (f *DeadFilter) setDefaultsAndValidate() error {
 		{field: "Group", value: f.Group},
 	}
 	for _, text := range texts {
-		if problem := inbox.TextFault(text.value, MaxErrorLength); problem != "" {
+		if problem := inbox.TextFault(text.value, maxErrorLength); problem != "" {
 			addError("%s %s", text.field, problem)
 		}
 	}
@@ -98,20 +124,20 @@ func (f *DeadFilter) setDefaultsAndValidate() error {
 	if f.Age < 0 {
 		addError("Age is %s; use at least 0", f.Age)
 	}
-	if f.Limit < 1 || f.Limit > MaxPage {
-		addError("Limit is %d; use 1 to %d", f.Limit, MaxPage)
+	if f.Limit < 1 || f.Limit > outboxstore.MaxPage {
+		addError("Limit is %d; use 1 to %d", f.Limit, outboxstore.MaxPage)
 	}
 
 	return errors.Join(errs...)
 }
 
 // listArgs returns the arguments of the statement list_dead.
-func (f *DeadFilter) listArgs(payload bool) []any {
+func (f *deadFilter) listArgs(payload bool) []any {
 	return []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant}
 }
 
 // includedRisks returns the risks for which ReplayAllDead does not skip a message.
-func (f *DeadFilter) includedRisks() (included []msgstate.Risk) {
+func (f *deadFilter) includedRisks() (included []msgstate.Risk) {
 	if f.IncludeCompensated {
 		included = append(included, msgstate.Compensated)
 	}
@@ -122,7 +148,7 @@ func (f *DeadFilter) includedRisks() (included []msgstate.Risk) {
 }
 
 // rejectTenant returns an error if the filter has a tenant, for the methods that read failure counts.
-func (f *DeadFilter) rejectTenant() error {
+func (f *deadFilter) rejectTenant() error {
 	if f.Tenant == "" {
 		return nil
 	}
@@ -154,7 +180,10 @@ type Changed = outboxstore.Changed
 // ErrNoRow is returned by [Store.ReadDead], [Store.ReadWaiting] and [Store.ReadEdited] if no
 // message in the requested state has the given row number. The message may have been replayed,
 // processed or deleted.
-var ErrNoRow = errors.New("inboxstore: message not found")
+var ErrNoRow = errNoRow
+
+// errNoRow means that no message in the requested state has the given row number.
+var errNoRow = errors.New("inboxstore: message not found")
 
 // ListDead returns one page of dead messages, ordered by row number. Payloads are omitted; use
 // [Store.ReadDead] to get them. A dead message that was later redelivered and processed is not
@@ -164,8 +193,14 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 		return nil, err
 	}
 
-	return listDeadInGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
-		return s.operator.listDead(ctx, f, withoutPayload)
+	rows, err := s.operator.listDeadPage(ctx, deadFilter(filter))
+	return convertAll(rows, func(row deadRow) DeadRow { return DeadRow(row) }), err
+}
+
+// listDeadPage returns one page of dead messages, without their payloads.
+func (s *sqlOperator) listDeadPage(ctx context.Context, filter deadFilter) ([]deadRow, error) {
+	return listDeadInGroup(ctx, filter, func(ctx context.Context, f deadFilter) ([]deadRow, error) {
+		return s.listDead(ctx, f, withoutPayload)
 	})
 }
 
@@ -176,16 +211,22 @@ func (s sqlProtocol) ListDeadWithoutOutcomes(ctx context.Context, filter DeadFil
 		return nil, err
 	}
 
-	return listDeadInGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
-		return sqlrun.AllInNewTx(ctx, s.operator.db, "list_dead", f.listArgs(withoutPayload), scanDead, uow.ReadOnly())
+	rows, err := s.operator.listDeadWithoutOutcomes(ctx, deadFilter(filter))
+	return convertAll(rows, func(row deadRow) DeadRow { return DeadRow(row) }), err
+}
+
+// listDeadWithoutOutcomes is like [sqlOperator.listDeadPage], but sets neither Compensated nor Succeeded, which saves a statement.
+func (s *sqlOperator) listDeadWithoutOutcomes(ctx context.Context, filter deadFilter) ([]deadRow, error) {
+	return listDeadInGroup(ctx, filter, func(ctx context.Context, f deadFilter) ([]deadRow, error) {
+		return sqlrun.AllInNewTx(ctx, s.db, "list_dead", f.listArgs(withoutPayload), scanDead, uow.ReadOnly())
 	})
 }
 
 // listDeadInGroup returns the page of list that matches filter.
-func listDeadInGroup(ctx context.Context, filter DeadFilter, list func(context.Context, DeadFilter) ([]DeadRow, error)) ([]DeadRow, error) {
+func listDeadInGroup(ctx context.Context, filter deadFilter, list func(context.Context, deadFilter) ([]deadRow, error)) ([]deadRow, error) {
 	// SQL cannot evaluate the pattern in filter.Group, so listInGroup matches the listed rows' errors against it. It
 	// also validates the filter.
-	rows, err := listInGroup(ctx, filter, list, func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
+	rows, err := listInGroup(ctx, filter, list, func(row deadRow) (int64, string) { return row.Seq, row.LastError })
 	return rows, wrap("list dead messages", err)
 }
 
@@ -195,13 +236,19 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 		return DeadRow{}, err
 	}
 
+	row, err := s.operator.readDead(ctx, seq)
+	return DeadRow(row), err
+}
+
+// readDead returns the dead message in row seq, or [errNoRow].
+func (s *sqlOperator) readDead(ctx context.Context, seq int64) (deadRow, error) {
 	// The list returns the first dead row from seq on, which is another row if seq is not dead.
-	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, withPayload)
+	rows, err := s.listDead(ctx, deadFilter{After: seq - 1, Limit: 1}, withPayload)
 	if err != nil {
-		return DeadRow{}, wrap("read dead message", err)
+		return deadRow{}, wrap("read dead message", err)
 	}
 	if len(rows) == 0 || rows[0].Seq != seq {
-		return DeadRow{}, ErrNoRow
+		return deadRow{}, errNoRow
 	}
 
 	return rows[0], nil
@@ -209,10 +256,10 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 
 // listDead returns one page of dead messages, with their payloads if payload is set. The caller must have set the
 // filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
-func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
+func (s *sqlOperator) listDead(ctx context.Context, f deadFilter, payload bool) (found []deadRow, err error) {
 	err = s.db.InReadTx(ctx, func(ctx context.Context) (err error) {
 		var letters []storeapi.DeadLetter
-		found, err = sqlrun.All(ctx, s.db, "list_dead", f.listArgs(payload), func(scan sqlrun.Scan) (DeadRow, error) {
+		found, err = sqlrun.All(ctx, s.db, "list_dead", f.listArgs(payload), func(scan sqlrun.Scan) (deadRow, error) {
 			row, letter, err := scanDeadLetter(scan)
 			letters = append(letters, letter)
 			return row, err
@@ -231,13 +278,13 @@ func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) 
 }
 
 // scanDead reads a row with the columns of the statement list_dead.
-func scanDead(scan sqlrun.Scan) (DeadRow, error) {
+func scanDead(scan sqlrun.Scan) (deadRow, error) {
 	row, _, err := scanDeadLetter(scan)
 	return row, err
 }
 
 // scanDeadLetter is like scanDead, but also returns what the lookup of the row's outcome needs.
-func scanDeadLetter(scan sqlrun.Scan) (row DeadRow, letter storeapi.DeadLetter, err error) {
+func scanDeadLetter(scan sqlrun.Scan) (row deadRow, letter storeapi.DeadLetter, err error) {
 	var (
 		id, metadata                 string
 		key, ordering, ctype, source *string
@@ -280,9 +327,9 @@ func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) 
 
 // replayDead replays the rows, and then wakes their consumers' subscribers in all processes, also after a partial
 // failure.
-func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, consumers, err := s.changeInPages(ctx, seqs, s.retries.transitions.replay)
-	s.queue.wakeEverywhere(ctx, consumers...)
+func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (outboxstore.Changed, error) {
+	changed, consumers, err := s.changeInPages(ctx, seqs, s.retries.replay)
+	s.listeners.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
 
@@ -303,12 +350,21 @@ func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, e
 // Asked or Changed. The last call of a loop reports their total in Skipped. A call that returns a
 // full page reports 0.
 func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return replayPage(ctx, filter, s.ListDead, s.displacedAmong, s.ReplayDead)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+
+	return s.operator.replayAllDead(ctx, deadFilter(filter))
+}
+
+// replayAllDead replays one page of the dead messages that match filter, without those that may repeat an effect.
+func (s *sqlOperator) replayAllDead(ctx context.Context, filter deadFilter) (outboxstore.Changed, error) {
+	return replayPage(ctx, filter, s.listDeadPage, s.displacedAmong, s.replayDead)
 }
 
 // displacedAmong returns those of the rows seqs whose ID a different message has taken.
-func (s *Store) displacedAmong(ctx context.Context, seqs []int64) (map[int64]bool, error) {
-	displaced, err := s.operator.states.Displaced(uow.Detach(ctx), seqs)
+func (s *sqlOperator) displacedAmong(ctx context.Context, seqs []int64) (map[int64]bool, error) {
+	displaced, err := s.states.Displaced(uow.Detach(ctx), seqs)
 	return displaced, wrap("list dead messages", err)
 }
 
@@ -317,17 +373,17 @@ func (s *Store) displacedAmong(ctx context.Context, seqs []int64) (map[int64]boo
 // that reaches the end of the list sets Skipped, so that the caller does not count them twice.
 func replayPage(
 	ctx context.Context,
-	filter DeadFilter,
-	list func(context.Context, DeadFilter) ([]DeadRow, error),
+	filter deadFilter,
+	list func(context.Context, deadFilter) ([]deadRow, error),
 	displacedAmong func(context.Context, []int64) (map[int64]bool, error),
-	replay func(context.Context, ...int64) (Changed, error),
-) (Changed, error) {
+	replay func(context.Context, ...int64) (outboxstore.Changed, error),
+) (outboxstore.Changed, error) {
 	included := filter.includedRisks()
 	skipped := 0
 	atEnd := false
 
 	// withoutSkipped fills one page, and reads further pages of the list to make up for the skipped rows.
-	withoutSkipped := func(ctx context.Context, f DeadFilter) (page []DeadRow, _ error) {
+	withoutSkipped := func(ctx context.Context, f deadFilter) (page []deadRow, _ error) {
 		size := f.Limit
 		for {
 			rows, err := list(ctx, f)
@@ -365,7 +421,7 @@ func replayPage(
 			}
 
 			// The page is not full yet. Read the largest pages from here on, in case many more rows are skipped.
-			f.Limit = MaxPage
+			f.Limit = outboxstore.MaxPage
 		}
 	}
 
@@ -388,15 +444,24 @@ func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error)
 
 // discardDead deletes those of the rows that are still dead. It wakes no subscriber, because dead messages block no
 // others.
-func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, _, err := s.changeInPages(ctx, seqs, s.retries.transitions.discard)
+func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (outboxstore.Changed, error) {
+	changed, _, err := s.changeInPages(ctx, seqs, s.retries.discard)
 	return changed, err
 }
 
 // DiscardAllDead deletes one page of the dead messages that match filter, including those that a
 // bulk replay skips. See [Store.ReplayAllDead] for paging.
 func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return changeMatchingPage(ctx, filter, s.ListDead, deadSeq, s.DiscardDead)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+
+	return s.operator.discardAllDead(ctx, deadFilter(filter))
+}
+
+// discardAllDead deletes one page of the dead messages that match filter.
+func (s *sqlOperator) discardAllDead(ctx context.Context, filter deadFilter) (outboxstore.Changed, error) {
+	return changeMatchingPage(ctx, filter, s.listDeadPage, deadSeq, s.discardDead)
 }
 
 // pageOperation changes the rows with the given numbers. It returns the consumer of each row that
@@ -410,11 +475,11 @@ func (s *sqlOperator) changeInPages(
 	ctx context.Context,
 	seqs []int64,
 	operation pageOperation,
-) (total Changed, consumers []string, err error) {
+) (total outboxstore.Changed, consumers []string, err error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total.Asked = len(seqs)
 
-	for page := range slices.Chunk(seqs, MaxPage) {
+	for page := range slices.Chunk(seqs, outboxstore.MaxPage) {
 		changed, err := s.changePage(ctx, page, operation)
 		total.Changed += len(changed)
 		consumers = append(consumers, changed...)
@@ -478,19 +543,19 @@ func dividePage(page []int64) [][]int64 {
 // page every time. changeMatchingPage therefore moves on to the next page until a row changes or the list ends.
 func changeMatchingPage[Row any](
 	ctx context.Context,
-	filter DeadFilter,
-	list func(context.Context, DeadFilter) ([]Row, error),
+	filter deadFilter,
+	list func(context.Context, deadFilter) ([]Row, error),
 	seqOf func(Row) int64,
-	operation func(context.Context, ...int64) (Changed, error),
-) (Changed, error) {
+	operation func(context.Context, ...int64) (outboxstore.Changed, error),
+) (outboxstore.Changed, error) {
 	if err := filter.setDefaultsAndValidate(); err != nil {
-		return Changed{}, err
+		return outboxstore.Changed{}, err
 	}
 
 	for {
 		rows, err := list(ctx, filter)
 		if err != nil {
-			return Changed{}, err
+			return outboxstore.Changed{}, err
 		}
 
 		seqs := seqsOf(rows, seqOf)
@@ -515,5 +580,5 @@ func seqsOf[Row any](rows []Row, seqOf func(Row) int64) []int64 {
 	return seqs
 }
 
-func deadSeq(row DeadRow) int64       { return row.Seq }
-func waitingSeq(row WaitingRow) int64 { return row.Seq }
+func deadSeq(row deadRow) int64       { return row.Seq }
+func waitingSeq(row waitingRow) int64 { return row.Seq }

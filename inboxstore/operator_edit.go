@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -24,16 +25,21 @@ type Edit = inbox.Edit
 // number of that copy, and [Store.ReadEdited] reads it. [Store.Purge] deletes it after 30 days plus
 // [Retention.Stored], or never if Retention.Stored is zero or negative.
 func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
-	if err := errors.Join(validateEdit(ctx, s.ReadDead, seq, m), s.Validate()); err != nil {
+	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
+
 	return s.operator.editDead(ctx, seq, m)
 }
 
 // editDead edits and replays a dead message in one separate transaction, and then wakes its consumer's subscribers in
 // all processes. A message that cannot be replayed, or that stays locked, is not an error and is not changed.
-func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
-	changed := Changed{Asked: 1}
+func (s *sqlOperator) editDead(ctx context.Context, seq int64, m inbox.Edit) (outboxstore.Changed, error) {
+	if err := validateEdit(ctx, s.readDead, seq, m); err != nil {
+		return outboxstore.Changed{}, err
+	}
+
+	changed := outboxstore.Changed{Asked: 1}
 	var consumers []string
 
 	err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
@@ -43,7 +49,7 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 
 		// replay returns the consumer of each row that it has replayed. If there is none, the error rolls back the
 		// edit.
-		consumers, err = s.retries.transitions.replay(ctx, []int64{seq})
+		consumers, err = s.retries.replay(ctx, []int64{seq})
 		if err != nil {
 			return err
 		}
@@ -60,13 +66,13 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 	}
 
 	changed.Changed = 1
-	s.queue.wakeEverywhere(ctx, consumers[0])
+	s.listeners.wakeEverywhere(ctx, consumers[0])
 	return changed, nil
 }
 
 // validateEdit validates an edit. It does not check metadata entries that are copied unchanged from
 // the dead message, because they may hold binary data that would fail the check.
-func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRow, error), seq int64, e Edit) error {
+func validateEdit(ctx context.Context, read func(context.Context, int64) (deadRow, error), seq int64, e inbox.Edit) error {
 	err := e.Validate()
 	if err == nil {
 		return nil
@@ -93,7 +99,7 @@ var errNotReplayable = errors.New("the message is no longer dead, or another mes
 
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx. It returns
 // errNotReplayable if the row is no longer dead.
-func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escapeFunc) error {
+func (s *sqlOperator) edit(ctx context.Context, seq int64, m inbox.Edit, escape escapeFunc) error {
 	// hold_dead locks the row if it is dead, and changes nothing. No replay or discard can then come between the
 	// following steps.
 	locked, err := s.db.Exec(ctx, "hold_dead", seq)
@@ -111,13 +117,13 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escape
 
 	// The digest is that of the unedited message, so that a redelivery of the original is still a duplicate. The saved
 	// original gets none.
-	if _, err := storeMissingDigest(ctx, s.db, seq); err != nil {
+	if _, err := s.records.storeMissingDigest(ctx, seq); err != nil {
 		return err
 	}
 
-	// The metadata column also holds the library's header, which must survive the edit. r.edit applies the edit to
+	// The metadata column also holds the library's header, which must survive the edit. applyEdit applies the edit to
 	// the copy in memory, and updates its header. The column's new value is encoded from that copy.
-	r.edit(m)
+	applyEdit(r, m)
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
 	// keep_as_was inserts the copy of the original. edit then replaces the payload and metadata of the dead row.
@@ -162,32 +168,40 @@ type EditedRow struct {
 	By string
 }
 
+// editedRow is the saved original of an edited message.
+type editedRow struct {
+	deadRow
+	By string // the editor
+}
+
 // ReadEdited returns the original of a message that [Store.EditDead] changed. seq is the row number
 // of the saved original. ReadEdited returns [ErrNoRow] if there is no such row.
 func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	if err := s.Validate(); err != nil {
 		return EditedRow{}, err
 	}
-	return s.operator.readEdited(ctx, seq)
+
+	row, err := s.operator.readEdited(ctx, seq)
+	return EditedRow{DeadRow: DeadRow(row.deadRow), By: row.By}, err
 }
 
 // readEdited reads the saved original in row seq. EditDead has made two additions to such a row: a suffix on its
 // consumer, which contains OriginalMark, and the editor's name as the first line of its last error. readEdited removes
 // both, and returns the name in By. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
-func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
+func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (editedRow, error) {
 	rows, err := sqlrun.AllInNewTx(ctx, s.db, "read_as_was", []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {
-		return EditedRow{}, wrap("read original of edited message", err)
+		return editedRow{}, wrap("read original of edited message", err)
 	}
 	if len(rows) == 0 {
-		return EditedRow{}, ErrNoRow
+		return editedRow{}, errNoRow
 	}
 
-	row := EditedRow{DeadRow: rows[0]}
+	row := editedRow{deadRow: rows[0]}
 	var found bool
 	row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
 	if !found {
-		return row, ErrNoRow
+		return row, errNoRow
 	}
 
 	return row, nil

@@ -92,7 +92,55 @@ const scanPageSize = 3000
 // if PostgreSQL's row-level security restricts the role on such a table. A dry run needs only the SELECT
 // privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+	if err := s.Validate(); err != nil {
+		return inbox.EraseResult{}, err
+	}
+
+	return s.eraser.erase(ctx, e)
+}
+
+// sqlErasure erases messages.
+type sqlErasure struct {
+	db        *sqlrun.Runner
+	throttles *sqlrun.Runner // erases a tenant from the tables of package router/throttle
+	locks     *lockLimiter
+	records   *storedTable
+	dedup     *sqlDedup
+	facts     *sqlFacts
+	failures  *sqlFailures
+	listeners *listeners
+	canceler  *canceler
+}
+
+// eraseParts are the components on which a [sqlErasure] builds.
+type eraseParts struct {
+	Locks     *lockLimiter
+	Records   *storedTable
+	Dedup     *sqlDedup
+	Facts     *sqlFacts
+	Failures  *sqlFailures
+	Listeners *listeners
+	Canceler  *canceler
+}
+
+// newSQLErasure returns the eraser whose statements db runs.
+func newSQLErasure(db *sqlrun.Runner, parts eraseParts) *sqlErasure {
+	return &sqlErasure{
+		db:        db,
+		throttles: sqlrun.New(db.Work(), "throttle_operator.sql"),
+		locks:     parts.Locks,
+		records:   parts.Records,
+		dedup:     parts.Dedup,
+		facts:     parts.Facts,
+		failures:  parts.Failures,
+		listeners: parts.Listeners,
+		canceler:  parts.Canceler,
+	}
+}
+
+// erase implements inboxstore.Store.Erase.
+func (s *sqlErasure) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	if err := e.Validate(); err != nil {
 		return inbox.EraseResult{}, err
 	}
 
@@ -104,17 +152,17 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 		return result, err
 	}
 
-	return result, unattributedError(ctx, s.work, e, slices.Collect(maps.Keys(r.unattributed)))
+	return result, unattributedError(ctx, s.db.Work(), e, slices.Collect(maps.Keys(r.unattributed)))
 }
 
-// erase is like Erase, but also erases the copies of sources; see [erasure.Inbox]. Its second result
+// eraseWithSources is like [sqlErasure.erase], but also erases the copies of sources; see [erasure.Inbox]. Its second result
 // lists the unverified messages. It lists all unfinished messages, and only counts those of unknown tenant.
-func (s *Store) erase(
+func (s *sqlErasure) eraseWithSources(
 	ctx context.Context,
 	e inbox.Erasure,
 	sources erasure.Sources,
 ) (inbox.EraseResult, []erasure.Message, error) {
-	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+	if err := e.Validate(); err != nil {
 		return inbox.EraseResult{}, nil, err
 	}
 
@@ -123,12 +171,12 @@ func (s *Store) erase(
 	return result, r.unverified, err
 }
 
-func (s *Store) newEraser(ctx context.Context, e inbox.Erasure, sources erasure.Sources) *eraser {
+func (s *sqlErasure) newEraser(ctx context.Context, e inbox.Erasure, sources erasure.Sources) *eraser {
 	return &eraser{
-		operator:       s.operator,
+		sqlErasure:     s,
 		erasure:        e,
 		sources:        sources,
-		caller:         prepareCaller(ctx, s.work, e),
+		caller:         prepareCaller(ctx, s.db.Work(), e),
 		visited:        map[messageRef]bool{},
 		derived:        map[messageRef]string{},
 		neededBySpared: map[messageRef]bool{},
@@ -148,20 +196,20 @@ func (r *eraser) run(ctx context.Context) (inbox.EraseResult, error) {
 }
 
 // checkErase fails if the role cannot perform all of e. It changes nothing.
-func (s *Store) checkErase(ctx context.Context, e inbox.Erasure) error {
-	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+func (s *sqlErasure) checkErase(ctx context.Context, e inbox.Erasure) error {
+	if err := e.Validate(); err != nil {
 		return err
 	}
 
-	r := &eraser{operator: s.operator, erasure: e}
-	_, err := r.result(r.checkAccess(sqlrun.DetachIfPossible(ctx, s.work)))
+	r := &eraser{sqlErasure: s, erasure: e}
+	_, err := r.result(r.checkAccess(sqlrun.DetachIfPossible(ctx, s.db.Work())))
 	return err
 }
 
 // eraser is the state of one call of Store.Erase.
 type eraser struct {
+	*sqlErasure
 	eraseProgress
-	operator     *sqlOperator
 	erasure      inbox.Erasure
 	caller       eraseCaller
 	visited      map[messageRef]bool // the messages already visited, because several scans can find the same one
@@ -198,7 +246,7 @@ type lockedMessage struct {
 func (r *eraser) eraseAll(ctx context.Context) error {
 	// detached lacks the caller's transaction, unless a second transaction would have to wait for the caller's, as on
 	// SQLite.
-	work := r.operator.db.Work()
+	work := r.db.Work()
 	detached := sqlrun.DetachIfPossible(ctx, work)
 	if err := r.eraseOthers(detached); err != nil {
 		return err
@@ -214,7 +262,7 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	if callerHasOtherTx {
 		r.lockedCount = 0
 		for _, m := range r.stayedLocked {
-			plan, err := r.eraseInCallersTx(m, r.operator.dedup.lockWait)
+			plan, err := r.eraseInCallersTx(m, r.locks.wait)
 			if err := r.countResult(m.messageRef, plan, err); err != nil {
 				return err
 			}
@@ -269,7 +317,7 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 // checkAccess fails if the role cannot see or change all of the data. Each message has a separate transaction, so a
 // missing privilege would otherwise show only at the first message that needs it, after others were erased.
 func (r *eraser) checkAccess(ctx context.Context) error {
-	db := r.operator.db
+	db := r.db
 	names := db.Work().Dialect().Names()
 	tables := []string{
 		names.Inbox, names.Stored, names.Failures,
@@ -298,7 +346,7 @@ func (r *eraser) checkAccess(ctx context.Context) error {
 // countAttempts returns the number of recorded attempts of a message ID, by consumer and tenant.
 func (r *eraser) countAttempts(ctx context.Context, id string) (map[string]map[string]int, error) {
 	counts := map[string]map[string]int{}
-	return counts, r.operator.db.Each(ctx, "count_attempts", []any{id}, func(scan sqlrun.Scan) error {
+	return counts, r.db.Each(ctx, "count_attempts", []any{id}, func(scan sqlrun.Scan) error {
 		var consumer, tenant string
 		var n int
 		err := scan(&consumer, &tenant, &n)
@@ -320,10 +368,10 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 
 	var consumers []string
 	id := r.erasure.MessageID
-	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
+	err := r.db.Do(ctx, func(ctx context.Context) error {
 		// The consumer is empty because only rows.allConsumers is used, which has the rows of all consumers.
 		// eraseEach skips repeated consumers, and those that the erasure does not select.
-		rows, err := r.operator.facts.readMessage(ctx, "", id)
+		rows, err := r.facts.readMessage(ctx, "", id)
 		if err != nil {
 			return err
 		}
@@ -374,8 +422,8 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 func (r *eraser) eraseReused(ctx context.Context) error {
 	const noLimit = math.MaxInt32
 	var found []messageRef
-	err := r.operator.db.Do(ctx, func(ctx context.Context) (err error) {
-		found, err = r.operator.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, noLimit)
+	err := r.db.Do(ctx, func(ctx context.Context) (err error) {
+		found, err = r.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, noLimit)
 		if err != nil {
 			return err
 		}
@@ -431,15 +479,15 @@ func (r *eraser) eraseEach(ctx context.Context, found []messageRef) error {
 // consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
 func (r *eraser) eraseDigestRows(ctx context.Context) error {
 	var found []messageRef
-	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
+	err := r.db.Do(ctx, func(ctx context.Context) error {
 		found = nil // the transaction may be retried
-		queues, err := queryConsumers(ctx, r.operator.db, stmtListQueues)
+		queues, err := r.records.listQueues(ctx)
 		if err != nil {
 			return err
 		}
 
 		for _, consumer := range consumersOf(queues) {
-			ids, err := r.operator.facts.copyIDs(ctx, consumer, r.erasure.MessageID)
+			ids, err := r.records.copyIDs(ctx, consumer, r.erasure.MessageID)
 			if err != nil {
 				return err
 			}
@@ -514,7 +562,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 			args = []any{r.erasure.Tenant, last.seq, scanPageSize}
 		}
 
-		page, err := sqlrun.Query(ctx, r.operator.db, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
+		page, err := sqlrun.Query(ctx, r.db, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			var metadata *string // set for an unfinished message without a tenant
 			var hasIdempotencyKey bool
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.ofTenant}
@@ -569,7 +617,7 @@ func (r *eraser) eraseOne(ctx context.Context, m messageRef) error {
 		return r.eraseOrYield(ctx, m)
 	}
 
-	plan, err := r.eraseMessage(ctx, r.erasure, m, r.operator.dedup.lockWait)
+	plan, err := r.eraseMessage(ctx, r.erasure, m, r.locks.wait)
 	if r.isLockConflict(err) {
 		r.stayedLocked = append(r.stayedLocked, lockedMessage{messageRef: m, plan: plan})
 	}
@@ -598,7 +646,7 @@ func (r *eraser) eraseInCallersTx(m lockedMessage, wait time.Duration) (erasePla
 
 // isLockConflict reports whether err means that another transaction locks the message, or keeps changing it.
 func (r *eraser) isLockConflict(err error) bool {
-	return r.operator.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errRowsChanged)
+	return r.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errRowsChanged)
 }
 
 // countResult records the result of erasing one message. It returns err, unless the message was locked.
@@ -681,9 +729,9 @@ func (r *eraser) eraseMessage(
 	wait time.Duration,
 ) (plan erasePlan, err error) {
 	err = retryIfRowsChanged(func() error {
-		return r.operator.db.Do(ctx, func(ctx context.Context) error {
+		return r.db.Do(ctx, func(ctx context.Context) error {
 			plan = erasePlan{}
-			rows, err := r.operator.facts.readMessage(ctx, m.consumer, m.id)
+			rows, err := r.facts.readMessage(ctx, m.consumer, m.id)
 			if err != nil {
 				return err
 			}
@@ -701,7 +749,7 @@ func (r *eraser) eraseMessage(
 				return nil
 			}
 
-			err = r.operator.withLockWait(ctx, wait, func() error { return r.applyErasure(ctx, e, rows, plan) })
+			err = r.locks.withLockWait(ctx, wait, func() error { return r.applyErasure(ctx, e, rows, plan) })
 			plan.originalID = originalIDOfDeletable(e, rows)
 			return err
 		}, eraseTxOption(e))
@@ -731,7 +779,7 @@ func (r *eraser) planMessage(ctx context.Context, e inbox.Erasure, c *messageRow
 	}
 
 	// An erasure by ID also plans the record of a dead hook as a message. It belongs to the dead message.
-	isHookOfUnfinished := rowformat.IsDeadHookConsumer(c.consumer) && c.allConsumers.hasUnfinished(c.consumer)
+	isHookOfUnfinished := rowformat.IsDeadHookConsumer(c.consumer) && hasUnfinished(c.allConsumers, c.consumer)
 	isNeeded := isHookOfUnfinished || r.neededBySpared[c.ref()]
 	if isNeeded && len(plan.unfinished) == 0 {
 		return erasePlan{messageExists: plan.messageExists}, nil
@@ -746,7 +794,7 @@ func (r *eraser) hasUnknownTenant(ctx context.Context, c *messageRows) (bool, er
 		return false, nil
 	}
 
-	stored, err := readRecord(ctx, r.operator.db, row.Seq)
+	stored, err := r.records.readRecord(ctx, row.Seq)
 	if stored == nil {
 		return false, err
 	}
@@ -836,7 +884,7 @@ func (r *eraser) hasSourcePayload(ctx context.Context, source *erasure.Source, r
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := r.operator.db.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
+		err := r.db.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
 			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)
@@ -873,7 +921,7 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 	}
 
 	var deleted int
-	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
+	err := r.db.Do(ctx, func(ctx context.Context) error {
 		deleted = 0 // the transaction may be retried
 		own, err := r.countAttempts(ctx, e.MessageID)
 		if err != nil {
@@ -888,7 +936,7 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 
 		for consumer, tenants := range delivered {
 			if e.FinishedOnly {
-				rows, err := r.operator.facts.readMessage(ctx, consumer, e.MessageID)
+				rows, err := r.facts.readMessage(ctx, consumer, e.MessageID)
 				if err != nil {
 					return err
 				}
@@ -907,7 +955,7 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 				if e.DryRun {
 					continue
 				}
-				if _, err := r.operator.db.Exec(ctx, "delete_tenant_attempts", consumer, deliveredID, tenant); err != nil {
+				if _, err := r.db.Exec(ctx, "delete_tenant_attempts", consumer, deliveredID, tenant); err != nil {
 					return err
 				}
 			}

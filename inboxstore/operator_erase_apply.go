@@ -21,17 +21,17 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 	if plan.locksFailureCount() {
 		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
 		// which may contain the erased data. That write waits for this transaction, and sees the erasure.
-		if err := lockAndDeleteFailureCount(ctx, r.operator.db, c.consumer, c.id); err != nil {
+		if err := r.failures.lockAndDeleteFailureCount(ctx, c.consumer, c.id); err != nil {
 			return err
 		}
 	}
 
 	// A different message with the ID must not become a "reused-" row that the erasure misses.
-	if err := lockConflictsOf(ctx, r.operator.db, c.consumer, c.id); err != nil {
+	if err := r.failures.lockConflictsOf(ctx, c.consumer, c.id); err != nil {
 		return err
 	}
 
-	if err := r.operator.lockAndRecheck(ctx, c, c.stored); err != nil {
+	if err := r.canceler.lockAndRecheck(ctx, c, c.stored); err != nil {
 		return err
 	}
 
@@ -47,7 +47,7 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 		}
 
 		// The canceled message may have blocked others with its ordering key.
-		r.operator.queue.wakeAfterCommit(ctx, c.consumer)
+		r.listeners.wakeAfterCommit(ctx, c.consumer)
 
 		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
 		// Only these rows still need to be erased.
@@ -62,7 +62,7 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 	}
 
 	if plan.needsStrippedRow {
-		if err := r.operator.moveDisplacedDead(ctx, c); err != nil {
+		if err := r.canceler.moveDisplacedDead(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -74,7 +74,7 @@ func (r *eraser) applyErasure(ctx context.Context, e inbox.Erasure, c *messageRo
 	}
 
 	// Delete the message's history of attempts. If e names a tenant, the entries of other tenants remain.
-	_, err = r.operator.db.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
+	_, err = r.db.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
 	return err
 }
 
@@ -105,11 +105,11 @@ func (r *eraser) deleteDisplaced(ctx context.Context, c *messageRows, selected [
 func (r *eraser) eraseRow(ctx context.Context, row *fact) error {
 	// On MySQL, a dead row can share its queue and ID with another row, so it is deleted by its number.
 	if row.state == storedDead {
-		_, err := queryConsumers(ctx, r.operator.db, "discard_dead", seqList(row.Seq))
+		_, err := r.records.deleteDead(ctx, row.Seq)
 		return err
 	}
 	if !row.isFinished() { // a retry that is displaced, or that another delivery has superseded
-		_, err := r.operator.db.Exec(ctx, stmtDeleteStoredRow, row.queue, row.MessageID)
+		_, err := r.records.deleteInQueue(ctx, row.queue, row.MessageID)
 		return err
 	}
 
@@ -121,7 +121,7 @@ func (r *eraser) eraseRow(ctx context.Context, row *fact) error {
 		editor = rowformat.EditorLine(row.By)
 	}
 
-	_, err := r.operator.db.Exec(ctx, "erase", row.Seq, editor)
+	_, err := r.db.Exec(ctx, "erase", row.Seq, editor)
 	return err
 }
 
@@ -144,7 +144,7 @@ func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string
 	seq = row.Seq
 	if seq == 0 {
 		// The new row would overwrite another tenant's dead row.
-		if err := r.operator.moveDisplacedDead(ctx, c); err != nil {
+		if err := r.canceler.moveDisplacedDead(ctx, c); err != nil {
 			return 0, err
 		}
 
@@ -155,7 +155,7 @@ func (r *eraser) cancelErased(ctx context.Context, c *messageRows, tenant string
 	}
 
 	const noDigest = 0
-	return seq, r.operator.markCanceled(ctx, c, seq, noDigest)
+	return seq, r.canceler.markCanceled(ctx, c, seq, noDigest)
 }
 
 // erasedKey returns the key of the inbox row that an erasure inserts for key, one of the keys of the message in row.
@@ -175,14 +175,14 @@ func erasedKey(key inbox.Key, row *fact, tenant string) inbox.Key {
 // reserveErasedKey inserts an inbox row for key, one of the keys of the message in c. If another message has the
 // idempotency key, the row gets only the ID. It returns errRowsChanged if the message's own ID already has a row.
 func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox.Key) error {
-	state, _, err := r.operator.dedup.insertInboxRow(ctx, key)
+	state, _, err := r.dedup.insertInboxRow(ctx, key)
 	if err != nil {
 		return err
 	}
 
 	if state != inboxInserted && key.IdempotencyKey != "" { // another message may have the idempotency key
 		key.IdempotencyKey = ""
-		state, _, err = r.operator.dedup.insertInboxRow(ctx, key)
+		state, _, err = r.dedup.insertInboxRow(ctx, key)
 		if err != nil {
 			return err
 		}
@@ -195,10 +195,8 @@ func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox
 	// The new inbox row is already processed, so the update changes only its time. With that time, the row also counts
 	// for a renamed consumer; see inboxRowTime. markCanceled does the same for the row with the message's own ID.
 	if state == inboxInserted && key.MessageID != c.id {
-		at := c.inboxRowTime().UnixMicro()
-		var noDigest any
-		_, err := r.operator.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at, noDigest)
-		if err != nil {
+		withoutDigest := inbox.Key{Consumer: c.consumer, MessageID: key.MessageID}
+		if _, err := r.dedup.setProcessed(ctx, withoutDigest, inboxProcessed, c.inboxRowTime()); err != nil {
 			return err
 		}
 
@@ -213,27 +211,11 @@ func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox
 //
 // cancelErased turns it into a canceled row in the same transaction, so it is never visible as dead.
 func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string) (seq int64, err error) {
-	const (
-		noMetadata = "{}"
-		noError    = ""
-		noAttempts = 0
-	)
-
+	empty := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}
 	topic := ""
 	if c.failure != nil {
 		topic = c.failure.Topic
 	}
 
-	// The statement bury inserts the dead row into inbox_stored. It does not return the number, so findRecord reads it.
-	var noIdempotencyKey, noDigest, noOrderingKey, noContentType, noSource, noOccurrence any
-	noPayload := []byte{}
-	_, err = r.operator.db.Exec(ctx, "bury",
-		c.consumer, c.id, topic, noPayload, noMetadata, noError, noAttempts, tenant, noIdempotencyKey,
-		noDigest, noOrderingKey, noContentType, noSource, noOccurrence)
-	if err != nil {
-		return 0, err
-	}
-
-	seq, _, err = r.operator.retries.rows.findRecord(ctx, c.consumer, c.id)
-	return seq, err
+	return r.records.insertEmptyDead(ctx, empty, topic)
 }

@@ -100,7 +100,7 @@ func (c eraseCaller) yieldsTo(m messageRef) bool {
 func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	// minWait is the shortest lock timeout. Statements take whole milliseconds, and zero would mean no limit.
 	const minWait = time.Millisecond
-	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.operator.dedup.lockWait/2, minWait))
+	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.locks.wait/2, minWait))
 	if r.isLockConflict(err) {
 		// The lock may be the caller's own, for example if the handler has canceled m before it called Erase. The
 		// handler would then yield to itself on every retry. So try again in the caller's transaction, which does
@@ -134,13 +134,13 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	// Outside leased mode, ctx carries that transaction. It already holds the message's locks, and has marked the
 	// message as processed or, for a dead hook, as dead.
 	if r.caller.Mode != delivery.InLease {
-		plan, err := r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait)
+		plan, err := r.eraseMessage(ctx, e, m, r.locks.wait)
 		return r.countResult(m, plan, err)
 	}
 
 	// In leased mode, that transaction begins only after the handler has succeeded. Defer makes it call erase then.
 	erase := func(ctx context.Context) error {
-		_, err := r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait)
+		_, err := r.eraseMessage(ctx, e, m, r.locks.wait)
 		return err
 	}
 
@@ -150,7 +150,7 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 		// Defer fails if the handler has already returned, so the message is erased now, like any other.
 		// DetachIfPossible removes any transaction from ctx, unless a second transaction would have to wait for it.
 		if !deferred {
-			plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait)
+			plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.db.Work()), e, m, r.locks.wait)
 			return r.countResult(m, plan, err)
 		}
 	}
@@ -161,7 +161,7 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	dry := e
 	dry.DryRun = true
 	dry.FinishedOnly = false
-	plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
+	plan, err := r.eraseMessage(sqlrun.DetachIfPossible(ctx, r.db.Work()), dry, m, r.locks.wait)
 
 	plan = plan.asIfFinished()
 	if e.FinishedOnly {

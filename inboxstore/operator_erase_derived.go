@@ -66,10 +66,10 @@ func originalIDOfDeletable(e inbox.Erasure, c *messageRows) string {
 
 // isRedundantAfterErasure reports whether the erased, derived message in c has no purpose beside the rows of its
 // original ID.
-func (c *messageRows) isRedundantAfterErasure(original *messageRows) bool {
+func isRedundantAfterErasure(c *messageRows, original *messageRows) bool {
 	// The idempotency key must keep other messages from repeating the effect.
 	reservesKey := c.inboxRow != nil && c.inboxRow.IdempotencyKey != ""
-	isErased := len(c.stored) > 0 && !slices.ContainsFunc(c.stored, (*fact).hasData)
+	isErased := len(c.stored) > 0 && !slices.ContainsFunc(c.stored, hasData)
 	if reservesKey || !isErased {
 		return false
 	}
@@ -100,8 +100,8 @@ func (r *eraser) deleteDerived(ctx context.Context) error {
 			continue
 		}
 
-		err := r.operator.db.Do(ctx, func(ctx context.Context) error {
-			return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error { return r.deleteIfRedundant(ctx, m) })
+		err := r.db.Do(ctx, func(ctx context.Context) error {
+			return r.locks.withLockWait(ctx, r.locks.wait, func() error { return r.deleteIfRedundant(ctx, m) })
 		}, eraseTxOption(r.erasure))
 		if err != nil {
 			return err
@@ -138,22 +138,21 @@ func (r *eraser) findOriginalIDs(ctx context.Context) error {
 }
 
 func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error {
-	db := r.operator.db
-	c, err := r.operator.facts.readMessage(ctx, m.consumer, m.id)
+	c, err := r.facts.readMessage(ctx, m.consumer, m.id)
 	if err != nil {
 		return err
 	}
 
-	original, err := r.operator.facts.readMessage(ctx, m.consumer, m.originalID)
+	original, err := r.facts.readMessage(ctx, m.consumer, m.originalID)
 	if err != nil {
 		return err
 	}
-	if !c.isRedundantAfterErasure(original) {
+	if !isRedundantAfterErasure(c, original) {
 		return nil
 	}
 
 	for _, row := range c.stored {
-		if _, err := db.Exec(ctx, stmtDeleteStoredRow, row.queue, m.id); err != nil {
+		if _, err := r.records.deleteInQueue(ctx, row.queue, m.id); err != nil {
 			return err
 		}
 	}
@@ -163,7 +162,7 @@ func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error 
 		if f.table != tableInbox || !isOwn || f.IdempotencyKey != "" {
 			continue
 		}
-		if _, err := db.Exec(ctx, stmtDeleteInboxRow, f.Consumer, m.id); err != nil {
+		if err := r.dedup.deleteInboxRow(ctx, f.Consumer, m.id); err != nil {
 			return err
 		}
 	}
@@ -175,7 +174,7 @@ func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error 
 // message outlasts its stored row, by which findReused finds it.
 func (r *eraser) findReplayed(ctx context.Context) (found []messageRef, err error) {
 	const pageSize = 10 // the range is usually empty
-	db := r.operator.db
+	db := r.db
 
 	consumers := []string{r.erasure.Consumer}
 	if r.erasure.Consumer == "" {

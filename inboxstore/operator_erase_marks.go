@@ -101,7 +101,7 @@ func (r *eraser) execListed(ctx context.Context, name string, messages []message
 	if len(messages) == 0 {
 		return 0, nil
 	}
-	return r.operator.db.Exec(ctx, name, append([]any{refList(messages)}, args...)...)
+	return r.db.Exec(ctx, name, append([]any{refList(messages)}, args...)...)
 }
 
 // refList returns the distinct messages as a JSON array of {consumer, id}. It sorts them, so that concurrent erasures

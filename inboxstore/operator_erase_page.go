@@ -75,14 +75,14 @@ func (r *eraser) eraseSingly(ctx context.Context, messages []messageRef) error {
 
 // planPage reads and plans messages, without locks.
 func (r *eraser) planPage(ctx context.Context, page []messageRef) (planned []plannedMessage, err error) {
-	err = r.operator.db.Do(ctx, func(ctx context.Context) error {
+	err = r.db.Do(ctx, func(ctx context.Context) error {
 		planned = nil // the transaction may be retried
 		rowsByID, err := r.readPage(ctx, page)
 		if err != nil {
 			return err
 		}
 
-		renames, err := r.operator.facts.readRenames(ctx)
+		renames, err := r.facts.readRenames(ctx)
 		if err != nil {
 			return err
 		}
@@ -113,34 +113,13 @@ func (r *eraser) readPage(ctx context.Context, page []messageRef) (map[string]fa
 	for _, m := range page {
 		ids = append(ids, m.id)
 	}
-	slices.Sort(ids)
-
-	rowsByID := map[string]facts{}
-	err := r.operator.db.Each(ctx, "find_messages", []any{sqlrun.JSON(slices.Compact(ids))}, func(scan sqlrun.Scan) error {
-		var id string
-		f, err := scanFact(scan, &id)
-		f.MessageID = id
-		rowsByID[id] = append(rowsByID[id], f)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	for id, rows := range rowsByID {
-		rowsByID[id], err = r.operator.facts.interpret(ctx, rows)
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	return rowsByID, nil
+	return r.facts.readAll(ctx, ids)
 }
 
 // countListedAttempts returns the number of recorded attempts of each message, by tenant.
 func (r *eraser) countListedAttempts(ctx context.Context, page []messageRef) (map[messageRef]map[string]int, error) {
 	counts := map[messageRef]map[string]int{}
-	return counts, r.operator.db.Each(ctx, "count_listed_attempts", []any{refList(page)}, func(scan sqlrun.Scan) error {
+	return counts, r.db.Each(ctx, "count_listed_attempts", []any{refList(page)}, func(scan sqlrun.Scan) error {
 		var m messageRef
 		var tenant string
 		var n int
@@ -195,12 +174,12 @@ func (r *eraser) erasePlain(ctx context.Context, messages []plannedMessage) erro
 	}
 
 	// The transaction holds the locks of many messages, so it soon gives up. Statements take whole milliseconds.
-	wait := max(r.operator.dedup.lockWait/10, time.Millisecond)
-	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
-		return r.operator.withLockWait(ctx, wait, func() error { return r.applyPlain(ctx, messages, refs) })
+	wait := max(r.locks.wait/10, time.Millisecond)
+	err := r.db.Do(ctx, func(ctx context.Context) error {
+		return r.locks.withLockWait(ctx, wait, func() error { return r.applyPlain(ctx, messages, refs) })
 	}, eraseTxOption(r.erasure))
 
-	isDeadlock := r.operator.db.Work().Class(err) == dialect.Retryable
+	isDeadlock := r.db.Work().Class(err) == dialect.Retryable
 	if r.isLockConflict(err) || isDeadlock {
 		return r.eraseSingly(ctx, refs)
 	}
@@ -245,7 +224,7 @@ func (r *eraser) applyPlain(ctx context.Context, messages []plannedMessage, refs
 	}
 
 	if len(seqs) > 0 {
-		if _, err := r.operator.db.Exec(ctx, "erase_listed", seqList(seqs...)); err != nil {
+		if _, err := r.db.Exec(ctx, "erase_listed", seqList(seqs...)); err != nil {
 			return err
 		}
 	}
@@ -288,7 +267,7 @@ func (r *eraser) lockPlain(ctx context.Context, messages []plannedMessage, seqs 
 	}
 
 	metadataOf := map[int64]string{}
-	err := r.operator.db.Each(ctx, "lock_available", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
+	err := r.db.Each(ctx, "lock_available", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var metadata string
 		err := scan(&seq, &metadata)
@@ -356,10 +335,10 @@ func (r *eraser) cancelPlain(ctx context.Context, messages []plannedMessage) err
 
 	// The canceled messages may have blocked others with their ordering keys.
 	for consumer := range consumers {
-		r.operator.queue.wakeAfterCommit(ctx, consumer)
+		r.listeners.wakeAfterCommit(ctx, consumer)
 	}
 
-	_, err := r.operator.db.Exec(ctx, "cancel_listed", seqList(seqs...), now.UnixMicro())
+	_, err := r.db.Exec(ctx, "cancel_listed", seqList(seqs...), now.UnixMicro())
 	return err
 }
 
@@ -400,7 +379,7 @@ func (r *eraser) insertInboxRows(ctx context.Context, messages []plannedMessage)
 	}
 
 	inserted := 0
-	err := r.operator.db.Each(ctx, "begin_records", []any{sqlrun.JSON(rows)}, func(sqlrun.Scan) error {
+	err := r.db.Each(ctx, "begin_records", []any{sqlrun.JSON(rows)}, func(sqlrun.Scan) error {
 		inserted++
 		return nil
 	})

@@ -71,7 +71,7 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	// An erasure by tenant leaves the message alone unless one of its rows or recorded errors names that tenant.
 	namesTenant := func(f *fact) bool { return f.Tenant == e.Tenant }
 	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(withTenant, namesTenant) {
-		p.digests = c.inboxRowsWithDigest(func(tenant string) bool { return tenant == e.Tenant })
+		p.digests = inboxRowsWithDigest(c, func(tenant string) bool { return tenant == e.Tenant })
 		return p
 	}
 
@@ -91,12 +91,12 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	}
 
 	for _, row := range c.stored {
-		if selects(row.Tenant) && row.hasData() {
+		if selects(row.Tenant) && hasData(row) {
 			p.rows = append(p.rows, row)
 		}
 	}
 
-	p.digests = c.inboxRowsWithDigest(selects)
+	p.digests = inboxRowsWithDigest(c, selects)
 	current := c.currentRow()
 
 	// The ID may now belong to another tenant's message, which this erasure must not cancel. If
@@ -144,14 +144,14 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		p.counts.Messages++
 	}
 
-	p.unfinished = c.unfinishedIn(p)
+	p.unfinished = unfinishedIn(c, p)
 	p.counts.Canceled = len(p.unfinished)
 
 	return p
 }
 
 // unfinishedIn returns the messages that could still run or be replayed, unless p is applied.
-func (c *messageRows) unfinishedIn(p erasePlan) (messages []unfinishedMessage) {
+func unfinishedIn(c *messageRows, p erasePlan) (messages []unfinishedMessage) {
 	describe := func(row *fact, state inbox.State) unfinishedMessage {
 		m := inbox.UnfinishedMessage{State: state, Consumer: c.consumer, Topic: row.Topic, MessageID: c.id, Seq: row.Seq}
 		return unfinishedMessage{UnfinishedMessage: m, displaced: row.displaced}
@@ -197,10 +197,10 @@ func (p erasePlan) sparingUnfinished() erasePlan {
 // taken. That message keeps its data. The stripped row only keeps a resend of the erased one from becoming a dead letter.
 func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int) erasePlan {
 	p := erasePlan{messageExists: true, tenant: tenant, deletesFailureCount: c.failure != nil}
-	p.digests = c.inboxRowsWithDigest(func(t string) bool { return t == tenant })
+	p.digests = inboxRowsWithDigest(c, func(t string) bool { return t == tenant })
 
 	for _, row := range c.stored {
-		if row.Tenant == tenant && row.hasData() {
+		if row.Tenant == tenant && hasData(row) {
 			p.rows = append(p.rows, row)
 		}
 	}
@@ -209,7 +209,7 @@ func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int
 	remainsInMainQueue := func(f *fact) bool { return f.queue == c.consumer && !f.displaced }
 	p.needsStrippedRow = c.isProcessed() && c.inboxRow.digest != 0 && !slices.ContainsFunc(c.stored, remainsInMainQueue)
 
-	p.unfinished = c.unfinishedIn(p)
+	p.unfinished = unfinishedIn(c, p)
 	p.counts = inbox.EraseResult{Messages: len(p.rows), Canceled: len(p.unfinished), Errors: attempts[tenant] + attempts[""]}
 	if p.deletesFailureCount {
 		p.counts.Errors++
@@ -220,7 +220,7 @@ func planDisplacedErasure(tenant string, c *messageRows, attempts map[string]int
 
 // hasData reports whether an erasure would remove anything from the stored row f. The erasure of an earlier release
 // leaves the digest.
-func (f fact) hasData() bool { return !f.Erased || f.digest != 0 }
+func hasData(f *fact) bool { return !f.Erased || f.digest != 0 }
 
 // isProcessed reports whether the message has an inbox row that shows it as processed.
 func (c *messageRows) isProcessed() bool {
@@ -229,7 +229,7 @@ func (c *messageRows) isProcessed() bool {
 
 // inboxRowsWithDigest returns the message's inbox rows that have a digest and a selected tenant. They can be under the
 // consumer's name or its former name, or record the dead hook of either.
-func (c *messageRows) inboxRowsWithDigest(selects func(tenant string) bool) (keys []inbox.Key) {
+func inboxRowsWithDigest(c *messageRows, selects func(tenant string) bool) (keys []inbox.Key) {
 	names := []string{c.consumer, rowformat.DeadHookConsumer(c.consumer)}
 	for _, f := range c.allConsumers {
 		if c.renames.isRowOfFormerName(c.consumer, f) {

@@ -26,7 +26,7 @@ func (r *eraser) scanInboxRows(ctx context.Context, fn func([]scannedInboxRow) e
 	for {
 		// scan_processed returns the next inbox rows after last, in any state.
 		args := []any{last.consumer, last.id, scanPageSize}
-		page, err := sqlrun.Query(ctx, r.operator.db, "scan_processed", args, func(scan sqlrun.Scan) (row scannedInboxRow, err error) {
+		page, err := sqlrun.Query(ctx, r.db, "scan_processed", args, func(scan sqlrun.Scan) (row scannedInboxRow, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant, &row.hasDigest)
 			return row, err
 		})
@@ -135,13 +135,13 @@ func (r *eraser) markPage(ctx context.Context, page []messageRef) error {
 	}
 
 	var marked []messageRef
-	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
+	err := r.db.Do(ctx, func(ctx context.Context) error {
 		rowsByID, err := r.readPage(ctx, page)
 		if err != nil {
 			return err
 		}
 
-		isSpared := func(m messageRef) bool { return r.erasure.FinishedOnly && rowsByID[m.id].hasUnfinished(m.consumer) }
+		isSpared := func(m messageRef) bool { return r.erasure.FinishedOnly && hasUnfinished(rowsByID[m.id], m.consumer) }
 		marked = slices.DeleteFunc(slices.Clone(page), isSpared)
 
 		var marks inboxRowMarks
@@ -161,7 +161,7 @@ func (r *eraser) markPage(ctx context.Context, page []messageRef) error {
 			marks.addTenantlessCopies(r.erasure, rowsByID[m.id].rowsOfConsumer(m.consumer, m.id, noRenames))
 		}
 
-		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error { return r.applyMarks(ctx, marks) })
+		return r.locks.withLockWait(ctx, r.locks.wait, func() error { return r.applyMarks(ctx, marks) })
 	}, eraseTxOption(r.erasure))
 	if !r.isLockConflict(err) {
 		return err
@@ -172,7 +172,7 @@ func (r *eraser) markPage(ctx context.Context, page []messageRef) error {
 
 // hasUnfinished reports whether a stored row is unfinished or dead, and is deduplicated by the inbox row under name. That
 // is the name of its consumer, or of that consumer's dead hook.
-func (rows facts) hasUnfinished(name string) bool {
+func hasUnfinished(rows facts, name string) bool {
 	return slices.ContainsFunc(rows, func(f fact) bool {
 		usesName := name == f.Consumer || name == rowformat.DeadHookConsumer(f.Consumer)
 		return f.table == tableStored && !f.isFinished() && usesName

@@ -20,7 +20,7 @@ func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
 	// MySQL's catalog omits a table on which the role has no privilege. The throttle's indexes on inbox_stored then show
 	// that its migration has run.
 	var inCatalog, hasIndexes bool
-	db := r.operator.throttles
+	db := r.throttles
 	err = db.Do(ctx, func(ctx context.Context) error {
 		_, err := db.Row(ctx, "installed", nil, &inCatalog, &hasIndexes)
 		return err
@@ -53,7 +53,7 @@ func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
 // the messages, because a claim of one of them would add the tenant again.
 func (r *eraser) eraseThrottles(ctx context.Context) error {
 	// consumers_of_tenant returns the consumers that have a rate row of the tenant, or have served the tenant last.
-	consumers, err := sqlrun.Query(ctx, r.operator.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
+	consumers, err := sqlrun.Query(ctx, r.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
 	}
@@ -80,9 +80,9 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 // A claim locks the rows in the same order, which prevents a deadlock. Each consumer has a separate transaction, so
 // that a lock wait blocks no other consumer.
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
-	db := r.operator.throttles
+	db := r.throttles
 	return db.Do(ctx, func(ctx context.Context) error {
-		return r.operator.withLockWait(ctx, r.operator.dedup.lockWait, func() error {
+		return r.locks.withLockWait(ctx, r.locks.wait, func() error {
 			if _, err := db.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {
 				return err
 			}

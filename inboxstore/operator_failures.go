@@ -27,19 +27,34 @@ type Failing struct {
 	FirstFailedAt, LastFailedAt time.Time
 }
 
+// failingRow describes a message that has failed, and is neither processed nor dead.
+// It converts to inboxstore.Failing, which describes the fields.
+type failingRow struct {
+	Consumer, MessageID, Topic  string
+	Attempts                    int
+	LastError                   string
+	FirstFailedAt, LastFailedAt time.Time
+}
+
 // Failing lists retrying messages, most recent failure first. Unlike [Store.ListWaiting], it
 // includes messages that are retried through the broker's redelivery. [DeadFilter.After] is
 // ignored, and [DeadFilter.Tenant] must be empty.
 func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant(), s.Validate()); err != nil {
+	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return s.operator.failing(ctx, filter)
+
+	rows, err := s.operator.failing(ctx, deadFilter(filter))
+	return convertAll(rows, func(row failingRow) Failing { return Failing(row) }), err
 }
 
 // failing lists retrying messages from their rows in inbox_failures. SQL cannot evaluate a group's pattern, so the
 // statement preselects rows by a substring of the last error, and the exact match is checked here.
-func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
+func (s *sqlOperator) failing(ctx context.Context, filter deadFilter) (found []failingRow, err error) {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant()); err != nil {
+		return nil, err
+	}
+
 	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
 		found = nil // the transaction can be retried
 
@@ -71,7 +86,7 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 
 // scanFailing reads a row of the statement failures. The end of a pause moves the time of the first failure forward,
 // possibly past that of the last failure, so FirstFailedAt is limited to LastFailedAt.
-func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
+func scanFailing(scan sqlrun.Scan) (f failingRow, err error) {
 	var first, last int64
 	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
 	f.FirstFailedAt = time.UnixMicro(min(first, last)).UTC()
@@ -89,8 +104,7 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 		return nil, err
 	}
 
-	const labelInErrors = "consumer"
-	attempts, err := s.retries.failures.history.Attempts(ctx, labelInErrors, consumer, messageID)
+	attempts, err := s.failures.attempts(ctx, consumer, messageID)
 	return attempts, wrap("read attempts", err)
 }
 
@@ -102,15 +116,20 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 // [outboxstore.FailuresSearched] instead. The filter's After and Limit fields are ignored, and its
 // Tenant must be empty.
 func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
-	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant(), s.Validate()); err != nil {
+	if err := s.Validate(); err != nil {
 		return found, err
 	}
-	return s.operator.failureGroups(ctx, filter)
+
+	return s.operator.failureGroups(ctx, deadFilter(filter))
 }
 
 // failureGroups reads the errors of dead and retrying messages in one transaction, and groups them. A message that
 // crashes its process has no failure count, only expired leases, and counts as retrying.
-func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
+func (s *sqlOperator) failureGroups(ctx context.Context, filter deadFilter) (found inbox.Failures, err error) {
+	if err := errors.Join(filter.setDefaultsAndValidate(), filter.rejectTenant()); err != nil {
+		return found, err
+	}
+
 	// SQL cannot evaluate a group's pattern, so the statements preselect rows by a substring. The exact match follows
 	// below. Each statement reads the latest failures up to the limit and only then filters them, so a filter needs a
 	// higher limit.
@@ -195,8 +214,8 @@ func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 // substring, and the exact match is checked here. listInGroup reads further pages until its result is full.
 func listInGroup[Row any](
 	ctx context.Context,
-	f DeadFilter,
-	list func(context.Context, DeadFilter) ([]Row, error),
+	f deadFilter,
+	list func(context.Context, deadFilter) ([]Row, error),
 	seqAndError func(Row) (seq int64, text string),
 ) (found []Row, err error) {
 	if err := f.setDefaultsAndValidate(); err != nil {
@@ -210,7 +229,7 @@ func listInGroup[Row any](
 	preselection := f
 	preselection.Group = ""
 	preselection.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
-	preselection.Limit = MaxPage
+	preselection.Limit = outboxstore.MaxPage
 
 	for {
 		rows, err := list(ctx, preselection)
@@ -232,7 +251,7 @@ func listInGroup[Row any](
 			}
 		}
 
-		if len(rows) < MaxPage {
+		if len(rows) < outboxstore.MaxPage {
 			return found, nil
 		}
 	}

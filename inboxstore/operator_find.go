@@ -40,7 +40,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 // findMessage implements [Store.Find]. It first determines which messages the lookup selects, and then reads the
 // rows of each. A lookup by ID also selects that ID's "reused-" rows. The last step adds why a message is not
 // running: a pause, or an earlier message with its ordering key.
-func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
+func (s *sqlOperator) findMessage(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	find := func(ctx context.Context) error {
 		found = nil // InReadTx can retry this function, so drop the findings of a failed attempt
 		var selected []messageRef
@@ -94,7 +94,7 @@ type messageRef struct{ consumer, id string }
 // findByIdempotencyKey returns the messages that have the lookup's idempotency key. A message holds a key while it has
 // an inbox row with it. Dead and retrying messages have no inbox row, so a second statement searches the stored rows
 // for them.
-func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]messageRef, error) {
+func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l inbox.Lookup) ([]messageRef, error) {
 	// find_holder selects the inbox rows of all consumers that have the tenant and the key.
 	currentHolders, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {
@@ -131,7 +131,7 @@ func (s *sqlOperator) queryByKey(ctx context.Context, statement string, args ...
 // selectHolders returns the messages that match a lookup by idempotency key. currentHolders lists messages whose inbox
 // row has the key, and formerHolders lists dead or retrying messages with the key. A consumer's former holders are used
 // only if it has no current holder.
-func selectHolders(l Lookup, currentHolders, formerHolders []messageRef) (chosen []messageRef) {
+func selectHolders(l inbox.Lookup, currentHolders, formerHolders []messageRef) (chosen []messageRef) {
 	hasCurrentHolder := map[string]bool{}
 	for _, h := range currentHolders {
 		hasCurrentHolder[h.consumer] = true

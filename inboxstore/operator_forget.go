@@ -11,7 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/registry"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -66,24 +68,65 @@ const forgetPageSize = 1000
 // If any remain, ForgetProcessed finishes its work and returns an error that names the former consumer.
 // The database does not record NewService in the router's Config. If that is set, the error needs no action.
 func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error) {
-	if err := validateForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
+	if err := validateStoreAndConsumer(s.Validate(), consumer); err != nil {
+		return 0, err
+	}
+	return s.forgetting.forget(ctx, consumer, progress)
+}
+
+// forgetting deletes the inbox rows of processed messages.
+type forgetting struct {
+	db        *sqlrun.Runner
+	locks     *lockLimiter
+	facts     *sqlFacts
+	retention *sqlRetention
+	pauses    *pauses.Table
+	routers   *activity.HeartbeatTable // shows which consumers run in other processes
+	observers runningConsumers         // the consumers that run in this process
+
+	// listWriters lists the open transactions that have written inbox rows. It is [sqlrun.NoStatement] on the databases
+	// that do not need it.
+	listWriters string
+}
+
+// newForgetting returns the component whose statements db runs.
+func newForgetting(db *sqlrun.Runner, locks *lockLimiter, facts *sqlFacts, retention *sqlRetention, paused *pauses.Table) *forgetting {
+	return &forgetting{
+		db:          db,
+		locks:       locks,
+		facts:       facts,
+		retention:   retention,
+		pauses:      paused,
+		routers:     activity.NewHeartbeatTable(db.Work()),
+		listWriters: db.FirstAvailable("writers"),
+	}
+}
+
+// forget implements inboxstore.Store.ForgetProcessed. consumer must be a valid name.
+func (s *forgetting) forget(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error) {
+	if err := validateForget(ctx, s.db.Work(), consumer); err != nil {
 		return 0, err
 	}
 
-	f := &forgetter{operator: s.operator, consumer: consumer, progress: progress}
+	f := &forgetter{forgetting: s, consumer: consumer, progress: progress}
 	err := f.run(ctx)
 
 	// A lock timeout means that another transaction still holds one of the rows.
-	if s.work.Class(err) == dialect.LockTimeout {
+	if s.db.Work().Class(err) == dialect.LockTimeout {
 		err = errStillHandling
 	}
 
 	return f.total, wrapForget(consumer, err)
 }
 
+// noteRunning makes the names that consumers returns count as running, until *stop is called. It replaces *stop.
+func (s *forgetting) noteRunning(stop *func(), consumers func() []string) {
+	s.observers.addUntilStop(stop, consumers)
+}
+
 // forgetter is one call of [Store.ForgetProcessed].
 type forgetter struct {
-	operator *sqlOperator
+	*forgetting
 	consumer string
 	progress func(int64)
 	total    int64
@@ -94,7 +137,7 @@ type forgetter struct {
 // directions: whether a running consumer needs these records, and whether this consumer uses another name's.
 func (f *forgetter) run(ctx context.Context) error {
 	// A policy could hide a record, a cancellation or the heartbeat of a running consumer.
-	work := f.operator.db.Work()
+	work := f.db.Work()
 	names := work.Dialect().Names()
 	tables := []string{names.Inbox, names.Stored, names.Failures, names.Version + "_pauses", names.Version + "_routers"}
 	if err := erasure.RequireAllRowsVisible(ctx, work, tables...); err != nil {
@@ -106,7 +149,7 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
-	guard := f.operator.forgetGuard(f.consumer)
+	guard := f.forgetGuard(f.consumer)
 	if err := guard.awaitPausedOrStopped(ctx); err != nil {
 		return err
 	}
@@ -155,7 +198,7 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	}
 
 	// pace delays the chunks on SQLite, so that other writers get their turn. Its Do returns whether to continue.
-	pace := purge.NewPacer(f.operator.db.Work())
+	pace := purge.NewPacer(f.db.Work())
 	leased := false
 	after := ""
 	for more := true; more; {
@@ -211,8 +254,8 @@ type forgetPage struct {
 // inForgetTx runs fn in a new transaction, with the store's lock timeout. At Read Committed, a statement that waits
 // for a lock sees the cancellation or erasure that the lock's holder has committed.
 func (f *forgetter) inForgetTx(ctx context.Context, fn func(context.Context) error) error {
-	return f.operator.db.Do(ctx, func(ctx context.Context) error {
-		return f.operator.withLockWait(ctx, f.operator.dedup.lockWait, func() error { return fn(ctx) })
+	return f.db.Do(ctx, func(ctx context.Context) error {
+		return f.locks.withLockWait(ctx, f.locks.wait, func() error { return fn(ctx) })
 	}, uow.At(sql.LevelReadCommitted))
 }
 
@@ -240,17 +283,17 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 		// Delete the messages' processed rows in inbox_stored. If one remained and were erased later, it would
 		// have no inbox row, and the erased message would not be skipped.
 		if len(seqs) > 0 {
-			if _, err := f.operator.db.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
+			if _, err := f.db.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
 				return err
 			}
 		}
 
 		// delete_inbox deletes the inbox rows of the listed messages, if they are processed.
-		if _, err := f.operator.db.Exec(ctx, "delete_inbox", messageList(keys)); err != nil {
+		if _, err := f.db.Exec(ctx, "delete_inbox", messageList(keys)); err != nil {
 			return err
 		}
 
-		return f.operator.retention.deleteRelated(ctx, keys)
+		return f.retention.deleteRelated(ctx, keys)
 	})
 	return page, err
 }
@@ -265,7 +308,7 @@ func (f *forgetter) readAndLockPage(ctx context.Context, consumer, after string)
 
 	// The statement returns inbox rows of every state, in any order. leased is 1 if the inbox row or the message's
 	// stored row has a lease that has not expired.
-	err = f.operator.db.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
+	err = f.db.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
 		var at storage.Time
@@ -314,7 +357,7 @@ func (f *forgetter) lockAndFindRetained(ctx context.Context, messages []forgetRo
 	}
 
 	retained := map[int64]bool{}
-	return retained, f.operator.db.Each(ctx, "lock_stored", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
+	return retained, f.db.Each(ctx, "lock_stored", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var canceledOrErased bool
 		err := scan(&seq, &canceledOrErased)
@@ -326,7 +369,7 @@ func (f *forgetter) lockAndFindRetained(ctx context.Context, messages []forgetRo
 // lockAndSearch reports whether ForgetProcessed would delete a row of the consumer for which match is true. It changes
 // nothing, but briefly locks each page's stored rows, because it reads the pages as deletePage does.
 func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
-	pace := purge.NewPacer(f.operator.db.Work())
+	pace := purge.NewPacer(f.db.Work())
 	after := ""
 	for more := true; more; {
 		more = pace.Do(ctx, func() bool {
@@ -354,13 +397,13 @@ func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match fu
 //
 // A dialect needs the statement listWriters only if its query for a page does not itself wait for uncommitted rows.
 func (f *forgetter) awaitWriters(ctx context.Context) error {
-	if f.operator.listWriters == sqlrun.NoStatement {
+	if f.listWriters == sqlrun.NoStatement {
 		return nil
 	}
 
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {
-		open, err := sqlrun.Query(ctx, f.operator.db, f.operator.listWriters, nil, sqlrun.Column[string])
+		open, err := sqlrun.Query(ctx, f.db, f.listWriters, nil, sqlrun.Column[string])
 
 		// The first poll lists the transactions to wait for. Later polls only remove from that list.
 		if earlier != nil {
@@ -374,7 +417,7 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 // readRenames returns when each consumer was renamed.
 func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err error) {
 	err = f.inForgetTx(ctx, func(ctx context.Context) (err error) {
-		renames, err = f.operator.facts.readRenames(ctx)
+		renames, err = f.facts.readRenames(ctx)
 		return err
 	})
 	return renames, err
@@ -404,7 +447,7 @@ func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) er
 			continue
 		}
 
-		if err := f.operator.forgetGuard(successor).awaitPausedOrStopped(ctx); err != nil {
+		if err := f.forgetGuard(successor).awaitPausedOrStopped(ctx); err != nil {
 			return fmt.Errorf("consumer %q may have had this name before, and still use its records: %w", successor, err)
 		}
 	}

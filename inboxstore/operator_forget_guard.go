@@ -25,10 +25,13 @@ import (
 
 // ErrConsumerRunning is returned by [Store.ForgetProcessed] if the consumer may be handling messages.
 // Pause the consumer and try again.
-var ErrConsumerRunning = errors.New("the consumer may be running")
+var ErrConsumerRunning = errConsumerRunning
+
+// errConsumerRunning means that the consumer may be handling messages.
+var errConsumerRunning = errors.New("the consumer may be running")
 
 var (
-	errProcessedMeanwhile = fmt.Errorf("%w: it has processed a message in the meantime; stop all its processes and try again", ErrConsumerRunning)
+	errProcessedMeanwhile = fmt.Errorf("%w: it has processed a message in the meantime; stop all its processes and try again", errConsumerRunning)
 	errStillHandling      = fmt.Errorf("a handler or another transaction has not finished; try again when it has, or when its lease has expired: %w", inbox.ErrInFlight)
 )
 
@@ -39,12 +42,8 @@ const (
 	maxHandlerWait = time.Minute
 )
 
-// validateForget returns the store's error, if there is one, or else the error for an invalid argument.
-func validateForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, consumer string) error {
-	if err := validateStoreAndConsumer(storeErr, consumer); err != nil {
-		return err
-	}
-
+// validateForget returns the error for an invalid argument.
+func validateForget(ctx context.Context, work *uow.UnitOfWork, consumer string) error {
 	switch {
 	case rowformat.IsDeadHookConsumer(consumer):
 		return wrapForget(consumer, errors.New("the records of dead hooks cannot be forgotten; use the name from the handler's plan in the log"))
@@ -73,25 +72,17 @@ type forgetGuard struct {
 	propagatedPause time.Time // the start of the pause that has reached all routers, or zero
 }
 
-func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
+func (s *forgetting) forgetGuard(consumer string) *forgetGuard {
 	return &forgetGuard{
 		consumer:   consumer,
 		pauses:     s.pauses,
 		observers:  &s.observers,
-		now:        s.now,
+		now:        s.retention.now,
 		heartbeats: s.routers.Read,
 	}
 }
 
-// now reads the database's clock.
-func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
-	// The statement "clock" takes no arguments, and returns the Unix time in microseconds.
-	var micros int64
-	_, err := s.retention.sql.RowInReadTx(ctx, "clock", nil, &micros)
-	return time.UnixMicro(micros), err
-}
-
-// awaitPausedOrStopped returns [ErrConsumerRunning] unless the consumer is paused or stopped. A pause takes
+// awaitPausedOrStopped returns [errConsumerRunning] unless the consumer is paused or stopped. A pause takes
 // pausePropagation to reach all routers, so it waits until the pause is that old.
 //
 // It remembers that pause in g.propagatedPause, so later calls do not wait again, and fail if the consumer has been
@@ -106,11 +97,11 @@ func (g *forgetGuard) awaitPausedOrStopped(ctx context.Context) error {
 		pause, paused := pauses.Find(list, g.consumer)
 		switch {
 		case !paused && !g.propagatedPause.IsZero():
-			return fmt.Errorf("%w: it was resumed; pause it and try again", ErrConsumerRunning)
+			return fmt.Errorf("%w: it was resumed; pause it and try again", errConsumerRunning)
 		case !paused:
 			return g.requireStopped(ctx)
 		case !pause.Until.IsZero(): // the consumer could resume before the operator has finished the rebuild
-			return fmt.Errorf("%w: its pause has an end; pause it without an end and try again", ErrConsumerRunning)
+			return fmt.Errorf("%w: its pause has an end; pause it without an end and try again", errConsumerRunning)
 		case pause.Since.Equal(g.propagatedPause):
 			return nil
 		}
@@ -130,13 +121,13 @@ func (g *forgetGuard) awaitPausedOrStopped(ctx context.Context) error {
 	}
 }
 
-// requireStopped returns [ErrConsumerRunning] if this process runs the consumer, or if a live heartbeat lists
+// requireStopped returns [errConsumerRunning] if this process runs the consumer, or if a live heartbeat lists
 // it.
 func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	// The errors below advise a pause only for brokers other than Kafka, which rejects a rewind while the consumer is
 	// paused but still connected.
 	if g.observers.include(g.consumer) {
-		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
+		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", errConsumerRunning)
 	}
 
 	list, err := g.heartbeats(ctx)
@@ -147,7 +138,7 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
 			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka",
-				ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.HeartbeatExpiry)
+				errConsumerRunning, h.Host, h.Age.Round(time.Second), activity.HeartbeatExpiry)
 		}
 	}
 
@@ -211,6 +202,6 @@ func (o *runningConsumers) include(consumer string) bool {
 	funcs := slices.Collect(maps.Keys(o.funcs))
 	o.mu.Unlock()
 	return slices.ContainsFunc(funcs, func(f *func() []string) bool {
-		return slices.Contains(consumerNames(*f), consumer)
+		return slices.Contains((*f)(), consumer)
 	})
 }

@@ -51,7 +51,7 @@ func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 // errRowsChanged if the message has changed since c was read.
 //
 // It updates the rows in c to match.
-func (s *sqlOperator) lockQueued(ctx context.Context, c *messageRows) error {
+func (s *canceler) lockQueued(ctx context.Context, c *messageRows) error {
 	for _, row := range c.queuedRows() {
 		if row.state != storedLeased {
 			continue
@@ -87,7 +87,7 @@ const (
 
 // unclaim ends the lease of row seq, unless its delivery has started. It returns errRowsChanged if the
 // message has changed since c was read, for example because the subscriber has released it.
-func (s *sqlOperator) unclaim(ctx context.Context, c *messageRows, seq int64) (ended bool, err error) {
+func (s *canceler) unclaim(ctx context.Context, c *messageRows, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
 		// A lease's owner has ClaimedSuffix until the delivery starts, and the statement changes only such a row. It
 		// makes the row pending, and undoes the attempt that the claim has counted.
@@ -117,7 +117,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, c *messageRows, seq int64) (e
 // message has changed since c was read.
 //
 // The origin is the header in a row's metadata, which says under which IDs and keys the message is deduplicated.
-func (s *sqlOperator) lockAndRecheck(ctx context.Context, c *messageRows, rows []*fact) error {
+func (s *canceler) lockAndRecheck(ctx context.Context, c *messageRows, rows []*fact) error {
 	for _, row := range rows {
 		// The statement locks the row only if the row still has the state that was read.
 		var metadata string
@@ -159,21 +159,4 @@ func isSameRow(a, b *fact) bool {
 		return a == b
 	}
 	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant && a.digest == b.digest
-}
-
-// withLockWait calls fn with the transaction's lock timeout set to wait, and then restores the previous one, because the
-// transaction may continue. If fn fails, the rollback restores it. The statement sets a timeout and returns the
-// previous one. On MySQL, MariaDB and SQLite, the connection's timeout applies.
-func (s *sqlOperator) withLockWait(ctx context.Context, wait time.Duration, fn func() error) error {
-	var before string
-	if _, err := s.db.Row(ctx, s.swapLockTimeout, []any{lockTimeout(wait)}, &before); err != nil {
-		return err
-	}
-
-	if err := fn(); err != nil {
-		return err
-	}
-
-	_, err := s.db.Row(ctx, s.swapLockTimeout, []any{before}, new(string))
-	return err
 }

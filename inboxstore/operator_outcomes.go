@@ -25,9 +25,14 @@ func (s sqlProtocol) ReadOutcomes(ctx context.Context, letters []storeapi.DeadLe
 		return nil, err
 	}
 
-	db := s.operator.db
+	return s.operator.readOutcomesSeparately(ctx, letters)
+}
+
+// readOutcomesSeparately returns the outcome of each letter. It uses the transaction of ctx only if that is a shared read.
+func (s *sqlOperator) readOutcomesSeparately(ctx context.Context, letters []storeapi.DeadLetter) (outcomes []storeapi.Outcome, err error) {
+	db := s.db
 	err = db.Do(db.DetachUnlessShared(ctx), func(ctx context.Context) (err error) {
-		outcomes, err = s.operator.readOutcomes(ctx, letters)
+		outcomes, err = s.readOutcomes(ctx, letters)
 		return err
 	}, uow.ReadOnly())
 	return outcomes, wrap("read outcomes of dead messages", err)
@@ -85,7 +90,7 @@ func (s *sqlOperator) messageIDOf(ctx context.Context, letter storeapi.DeadLette
 }
 
 // setOutcomesOfRows sets Compensated and Succeeded in rows. letters has an element for each row.
-func (s *sqlOperator) setOutcomesOfRows(ctx context.Context, rows []DeadRow, letters []storeapi.DeadLetter) error {
+func (s *sqlOperator) setOutcomesOfRows(ctx context.Context, rows []deadRow, letters []storeapi.DeadLetter) error {
 	outcomes, err := s.readOutcomes(ctx, letters)
 	if err != nil {
 		return err
@@ -117,7 +122,7 @@ func (s *sqlOperator) setOutcomesOfFindings(ctx context.Context, found []inbox.F
 	var dead []*inbox.Finding
 	var letters []storeapi.DeadLetter
 	for i, f := range found {
-		if f.State == inbox.StateDead && rows.mayHaveOutcome(f) {
+		if f.State == inbox.StateDead && mayHaveOutcome(rows, f) {
 			dead = append(dead, &found[i])
 			letters = append(letters, storeapi.DeadLetter{Consumer: f.Consumer, RowID: f.MessageID})
 		}
@@ -137,7 +142,7 @@ func (s *sqlOperator) setOutcomesOfFindings(ctx context.Context, found []inbox.F
 
 // mayHaveOutcome reports whether the dead message of a finding needs the query for its outcome. The console repeats
 // Find while a page is open, and rows already shows whether there is a record to read.
-func (rows facts) mayHaveOutcome(dead inbox.Finding) bool {
+func mayHaveOutcome(rows facts, dead inbox.Finding) bool {
 	isDisplaced := func(f fact) bool { return f.Seq == dead.Seq && f.displaced }
 	if slices.ContainsFunc(rows, isDisplaced) {
 		return false

@@ -31,7 +31,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 	if err := validateStoreAndConsumer(s.Validate(), p.Name); err != nil {
 		return false, err
 	}
-	changed, err = s.operator.pauses.Pause(ctx, p)
+	changed, err = s.pauses.Pause(ctx, p)
 	return changed, wrap("pause consumer", err)
 }
 
@@ -53,7 +53,7 @@ func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err 
 	if err := validateStoreAndConsumer(s.Validate(), consumer); err != nil {
 		return false, err
 	}
-	changed, err = s.operator.pauses.Resume(ctx, consumer)
+	changed, err = s.pauses.Resume(ctx, consumer)
 	return changed, wrap("resume consumer", err)
 }
 
@@ -63,7 +63,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	list, err := s.operator.pauses.Pauses(ctx)
+	list, err := s.pauses.Pauses(ctx)
 	return list, wrap("read pauses", err)
 }
 
@@ -86,7 +86,7 @@ func validateStoreAndConsumer(storeErr error, consumer string) error {
 
 // extendGrace moves the first failure of the consumer's messages forward by the time that has passed since the given
 // time, at most to the present.
-func (s *sqlOperator) extendGrace(ctx context.Context, consumer string, since time.Time) error {
+func (s *sqlFailures) extendGrace(ctx context.Context, consumer string, since time.Time) error {
 	return s.db.Do(ctx, func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, "extend_grace", consumer, since.UnixMicro())
 		return err

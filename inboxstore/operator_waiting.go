@@ -37,6 +37,17 @@ type WaitingRow struct {
 	FailedAt  time.Time
 }
 
+// waitingRow describes a stored message that is retrying or blocked.
+// It converts to inboxstore.WaitingRow, which describes the fields.
+type waitingRow struct {
+	Seq       int64
+	Consumer  string
+	Envelope  outboxstore.Envelope
+	Attempts  int
+	LastError string
+	FailedAt  time.Time
+}
+
 // ListWaiting returns one page of the retrying messages that the inbox stores (see [WaitingRow]),
 // ordered by row number. Payloads are omitted; use [Store.ReadWaiting] to get them.
 // [DeadFilter.Age] is measured from the last failure. A message that another delivery has since
@@ -46,10 +57,16 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 		return nil, err
 	}
 
-	list := func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
-		return s.operator.listWaiting(ctx, f, withoutPayload)
+	rows, err := s.operator.listWaitingPage(ctx, deadFilter(filter))
+	return convertAll(rows, func(row waitingRow) WaitingRow { return WaitingRow(row) }), err
+}
+
+// listWaitingPage returns one page of retrying messages, without their payloads.
+func (s *sqlOperator) listWaitingPage(ctx context.Context, filter deadFilter) ([]waitingRow, error) {
+	list := func(ctx context.Context, f deadFilter) ([]waitingRow, error) {
+		return s.listWaiting(ctx, f, withoutPayload)
 	}
-	return listInGroup(ctx, filter, list, func(row WaitingRow) (int64, string) {
+	return listInGroup(ctx, filter, list, func(row waitingRow) (int64, string) {
 		// listInGroup matches this text against the filter's group. A message that has not failed gets blockedErrorText,
 		// so that it does not join the group of messages that failed with an empty error.
 		return row.Seq, cmp.Or(row.LastError, blockedErrorText)
@@ -63,13 +80,19 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 		return WaitingRow{}, err
 	}
 
+	row, err := s.operator.readWaiting(ctx, seq)
+	return WaitingRow(row), err
+}
+
+// readWaiting returns the retrying message in row seq, or [errNoRow].
+func (s *sqlOperator) readWaiting(ctx context.Context, seq int64) (waitingRow, error) {
 	// Read the one-row page that starts at seq. If that message is not retrying, the page holds a later one.
-	rows, err := s.operator.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, withPayload)
+	rows, err := s.listWaiting(ctx, deadFilter{After: seq - 1, Limit: 1}, withPayload)
 	if err != nil {
-		return WaitingRow{}, err
+		return waitingRow{}, err
 	}
 	if len(rows) == 0 || rows[0].Seq != seq {
-		return WaitingRow{}, ErrNoRow
+		return waitingRow{}, errNoRow
 	}
 
 	return rows[0], nil
@@ -84,7 +107,7 @@ const expiredLeaseErrorText = "given up after its lease had expired"
 
 // listWaiting returns one page of retrying messages, with their payloads if payload is set. The caller must have
 // set the filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
-func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
+func (s *sqlOperator) listWaiting(ctx context.Context, f deadFilter, payload bool) (found []waitingRow, err error) {
 	// The statement selects the pending and running rows of inbox_stored that are in a retry queue or have an error
 	// text. It omits the messages that another delivery has processed.
 	args := []any{
@@ -95,7 +118,7 @@ func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload boo
 }
 
 // scanWaiting reads a row of the statement list_postponed.
-func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
+func scanWaiting(scan sqlrun.Scan) (row waitingRow, err error) {
 	var (
 		id, metadata                 string
 		key, ordering, ctype, source *string
@@ -141,7 +164,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 
 // retryNow makes the rows due, and wakes their consumers' subscribers in all processes. It skips the rows that stay
 // locked.
-func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, error) {
+func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (outboxstore.Changed, error) {
 	// The statement sets the due time to now for each pending row that has an error and is not due yet. It returns the
 	// queue name of each changed row, which for a retry queue differs from the consumer's name.
 	changed, queues, err := s.changeInPages(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
@@ -153,14 +176,23 @@ func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, err
 	}
 
 	// Wake even after an error, because the earlier transactions have committed.
-	s.queue.wakeEverywhere(ctx, consumers...)
+	s.listeners.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
 
 // RetryAllNow calls [Store.RetryNow] for one page of the retrying messages that match filter. See
 // [Store.ReplayAllDead] for paging.
 func (s *Store) RetryAllNow(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return changeMatchingPage(ctx, filter, s.ListWaiting, waitingSeq, s.RetryNow)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+
+	return s.operator.retryAllNow(ctx, deadFilter(filter))
+}
+
+// retryAllNow makes one page of the retrying messages that match filter due.
+func (s *sqlOperator) retryAllNow(ctx context.Context, filter deadFilter) (outboxstore.Changed, error) {
+	return changeMatchingPage(ctx, filter, s.listWaitingPage, waitingSeq, s.retryNow)
 }
 
 // GiveUp marks retrying messages as dead immediately. It also applies to a message whose lease has
@@ -182,15 +214,15 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 // giveUpRows implements [Store.GiveUp], in pages of at most MaxPage rows. Marking a message as dead unblocks the next
 // message with its ordering key. If that message were in a later page, it could start before it is marked too.
 // giveUpRows therefore starts with the last page, and wakes the subscribers only at the end.
-func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, error) {
+func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (outboxstore.Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
-	total := Changed{Asked: len(seqs)}
+	total := outboxstore.Changed{Asked: len(seqs)}
 	consumers := map[string]bool{}
 	defer func() {
-		s.queue.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
+		s.listeners.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
 
-	for _, page := range slices.Backward(slices.Collect(slices.Chunk(seqs, MaxPage))) {
+	for _, page := range slices.Backward(slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage))) {
 		consumerOfEachRow, err := s.giveUpPage(ctx, page)
 		total.Changed += len(consumerOfEachRow)
 
@@ -212,7 +244,7 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (consumers []string, _ error) {
 	var rest []int64
 	err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
-		consumers, rest, err = s.retries.transitions.giveUp(ctx, page, escape)
+		consumers, rest, err = s.retries.giveUp(ctx, page, escape)
 		return err
 	})
 
@@ -257,5 +289,14 @@ func (s *sqlOperator) giveUpParts(ctx context.Context, page []int64) (consumers 
 // GiveUpAll calls [Store.GiveUp] for one page of the retrying messages that match filter. See
 // [Store.ReplayAllDead] for paging.
 func (s *Store) GiveUpAll(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return changeMatchingPage(ctx, filter, s.ListWaiting, waitingSeq, s.GiveUp)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+
+	return s.operator.giveUpAll(ctx, deadFilter(filter))
+}
+
+// giveUpAll marks one page of the retrying messages that match filter as dead.
+func (s *sqlOperator) giveUpAll(ctx context.Context, filter deadFilter) (outboxstore.Changed, error) {
+	return changeMatchingPage(ctx, filter, s.listWaitingPage, waitingSeq, s.giveUpRows)
 }

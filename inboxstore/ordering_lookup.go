@@ -253,7 +253,7 @@ func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, f
 	defer gs.mu.Unlock()
 
 	g = gs.newest[scope]
-	if g == nil || g.started || len(g.calls) == MaxBatch {
+	if g == nil || g.started || len(g.calls) == maxBatch {
 		if gs.newest == nil {
 			gs.newest = map[lookupScope]*lookupGroup{}
 		}
@@ -276,7 +276,7 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 	}
 
 	// Let other goroutines run, so that deliveries that have already started can join the group. Stop when a yield
-	// adds no call. join limits the group to MaxBatch calls, so the loop ends.
+	// adds no call. join limits the group to maxBatch calls, so the loop ends.
 	gs.mu.Lock()
 	for joined := 0; joined < len(g.calls); {
 		joined = len(g.calls)

@@ -29,16 +29,30 @@ func (s sqlProtocol) Intakes() delivery.IntakeStore {
 	if s.Validate() != nil {
 		return nil
 	}
-	return s.queue.intakes
+	return s.intakes
 }
 
 // Eraser implements [storeapi.Inbox].
 func (s sqlProtocol) Eraser() *erasure.Inbox {
-	return &erasure.Inbox{Check: s.checkErase, Erase: s.erase}
+	check := func(ctx context.Context, e inbox.Erasure) error {
+		if err := s.Validate(); err != nil {
+			return err
+		}
+		return s.eraser.checkErase(ctx, e)
+	}
+
+	run := func(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, []erasure.Message, error) {
+		if err := s.Validate(); err != nil {
+			return inbox.EraseResult{}, nil, err
+		}
+		return s.eraser.eraseWithSources(ctx, e, sources)
+	}
+
+	return &erasure.Inbox{Check: check, Erase: run}
 }
 
 // PauseTable implements [storeapi.Inbox].
-func (s sqlProtocol) PauseTable() *pauses.Table { return s.operator.pauses }
+func (s sqlProtocol) PauseTable() *pauses.Table { return s.pauses }
 
 // PurgeLag implements [storeapi.Inbox].
 func (s sqlProtocol) PurgeLag() purge.LagFunc { return s.retention.lag }
@@ -56,7 +70,7 @@ func (s sqlProtocol) FailureCount(ctx context.Context, key inbox.Key) (int, erro
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
-	return s.failureCount(ctx, key)
+	return s.failures.countAcrossStores(ctx, key)
 }
 
 // ReadCopy implements [storeapi.Lookups].

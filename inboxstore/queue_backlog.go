@@ -29,33 +29,24 @@ type Backlog struct {
 // Backlog counts the unprocessed stored messages of all consumers, by consumer and topic. Use it to
 // find messages that no handler receives.
 func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
-	consumers, err := s.StoredConsumers(ctx)
-	if err != nil {
+	if err := s.Validate(); err != nil {
 		return nil, err
 	}
 
-	counts := prefetchCounts(ctx, s.queue, consumers)
-	for _, consumer := range consumers {
-		backlog, err := s.queue.backlogOf(ctx, counts, consumer)
-		if err != nil {
-			return nil, wrap("backlog", err)
-		}
-		all = append(all, backlog...)
-	}
-
-	return all, nil
+	backlog, err := s.counts.backlog(ctx)
+	return convertAll(backlog, func(b topicBacklog) Backlog { return Backlog(b) }), err
 }
 
 // backlogOf returns one entry for each topic of the consumer's messages from a broker. If other messages remain, such
 // as those that Accept stored, a last entry without a topic counts them. counts supplies the totals of the consumer's
 // two queues.
-func (s *sqlQueue) backlogOf(
+func (s *queueCounts) backlogOf(
 	ctx context.Context,
 	counts prefetchedCounter,
 	consumer string,
-) (byTopic []Backlog, err error) {
+) (byTopic []topicBacklog, err error) {
 	// rest starts as the total of both queues. The counts by topic are subtracted from it below.
-	rest := Backlog{Consumer: consumer}
+	rest := topicBacklog{Consumer: consumer}
 	leased := false
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
 		stats, err := counts.stats(ctx, queue)
@@ -75,7 +66,7 @@ func (s *sqlQueue) backlogOf(
 	}
 
 	if rest.Pending+rest.Dead > 0 {
-		scanTopic := func(scan sqlrun.Scan) (Backlog, error) {
+		scanTopic := func(scan sqlrun.Scan) (topicBacklog, error) {
 			b := rest // for Consumer and Stalled; the scan replaces the other fields
 			err := scan(&b.Topic, &b.Pending, &b.Dead)
 			return b, err
@@ -101,4 +92,33 @@ func (s *sqlQueue) backlogOf(
 	}
 
 	return byTopic, nil
+}
+
+// topicBacklog counts the unprocessed stored messages of one consumer and topic. It converts to inboxstore.Backlog, which
+// describes the fields.
+type topicBacklog struct {
+	Consumer string
+	Topic    string
+	Pending  int64
+	Dead     int64
+	Stalled  time.Duration
+}
+
+// backlog counts the unprocessed stored messages of all consumers, by consumer and topic.
+func (s *queueCounts) backlog(ctx context.Context) (all []topicBacklog, err error) {
+	consumers, err := s.storedConsumers(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	counts := prefetchCounts(ctx, s, consumers)
+	for _, consumer := range consumers {
+		backlog, err := s.backlogOf(ctx, counts, consumer)
+		if err != nil {
+			return nil, wrap("backlog", err)
+		}
+		all = append(all, backlog...)
+	}
+
+	return all, nil
 }

@@ -3,13 +3,12 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
-	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Stored holds the number of a consumer's stored messages in each state. A count of
@@ -29,8 +28,9 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	if err := s.Validate(); err != nil {
 		return Stored{}, err
 	}
-	counts, _, err := countStored(ctx, s.queue, consumer)
-	return counts, err
+
+	stored, err := s.counts.count(ctx, consumer)
+	return Stored(stored), err
 }
 
 // A queueCounter counts stored messages, with a query each or from a [prefetchedCounter].
@@ -41,16 +41,16 @@ type queueCounter interface {
 
 // countStored counts a consumer's messages by state, in its main queue (accepted and dead messages) and in its retry
 // queue. It also returns how long the most overdue of these messages has been due.
-func countStored(ctx context.Context, store queueCounter, consumer string) (Stored, time.Duration, error) {
+func countStored(ctx context.Context, store queueCounter, consumer string) (storedCounts, time.Duration, error) {
 	// Count the dead rows before the retry queue. A concurrent replay moves dead rows into the
 	// retry queue, so the opposite order could miss them in both counts.
 	mainQueue, err := store.stats(ctx, consumer)
 	if err != nil {
-		return Stored{}, 0, err
+		return storedCounts{}, 0, err
 	}
 
 	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
-	counts := Stored{
+	counts := storedCounts{
 		Accepted: mainQueue.Pending,
 		Leased:   mainQueue.Leased,
 		Dead:     mainQueue.Dead,
@@ -80,7 +80,7 @@ func countStored(ctx context.Context, store queueCounter, consumer string) (Stor
 }
 
 // countRetrying counts the accepted messages that are retrying. StatsLimit limits the rows that it examines.
-func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
+func (s *queueCounts) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
 	_, err = s.db.RowInReadTx(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
 	return n, err
 }
@@ -91,12 +91,15 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return s.queue.storedConsumers(ctx)
+	return s.counts.storedConsumers(ctx)
 }
 
 // storedConsumers lists the queues that have rows, and reduces their names to those of their consumers.
-func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
-	names, err = sqlrun.AllInNewTx(ctx, s.db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
+func (s *queueCounts) storedConsumers(ctx context.Context) (names []string, err error) {
+	err = s.db.InReadTx(ctx, func(ctx context.Context) (err error) {
+		names, err = s.records.listQueues(ctx)
+		return err
+	})
 	if err != nil {
 		return nil, wrap("list consumers", err)
 	}
@@ -104,21 +107,10 @@ func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err err
 	return consumersOf(names), nil
 }
 
-// consumersOf returns the sorted, distinct consumers for values of inbox_stored's consumer column. That column also
-// holds the names of retry queues and of the originals of edited messages, which have suffixes. It overwrites queues.
-func consumersOf(queues []string) []string {
-	for i, queue := range queues {
-		queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
-	}
-
-	slices.Sort(queues)
-	return slices.Compact(queues)
-}
-
 // stats returns the statistics of one queue. Pass a consumer's name for its accepted and dead
 // messages, or the name of its retry queue.
-func (s *sqlQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
-	stats, err := s.forConsumer(consumer).Stats(ctx, outboxstore.StatsLimit)
+func (s *queueCounts) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
+	stats, err := s.stored.Queue(consumer).Stats(ctx, outboxstore.StatsLimit)
 	return outboxstore.Stats(stats), wrap("count stored messages", err)
 }
 
@@ -139,7 +131,7 @@ type queueCount struct {
 //
 // If the statement fails, the queues are counted separately, which reports any lasting error. Those
 // shorter statements may also succeed under the server's statement timeout.
-func prefetchCounts(ctx context.Context, store *sqlQueue, consumers []string) prefetchedCounter {
+func prefetchCounts(ctx context.Context, store *queueCounts, consumers []string) prefetchedCounter {
 	if len(consumers) == 0 {
 		return prefetchedCounter{queueCounter: store}
 	}
@@ -168,7 +160,7 @@ func prefetchCounts(ctx context.Context, store *sqlQueue, consumers []string) pr
 
 // countQueues counts the named queues with one statement. A result row identifies its queue by its position in
 // queues, counted from 1. StatsLimit limits each count. On MySQL, the result omits a queue that has too many rows.
-func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
+func (s *queueCounts) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
 	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
 		byQueue = make(map[string]queueCount, len(queues))
 		return s.db.Each(ctx, "count_queues", []any{outboxstore.StatsLimit, sqlrun.JSON(queues)}, func(scan sqlrun.Scan) error {
@@ -208,14 +200,61 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 		return nil, err
 	}
 
-	counts := prefetchCounts(ctx, s.queue, consumers)
+	counted, err := s.counts.countAll(ctx, consumers)
+	if err != nil {
+		return nil, err
+	}
+
 	all := make(map[string]Stored, len(consumers))
-	for _, consumer := range consumers {
-		count, _, err := countStored(ctx, counts, consumer)
+	for i, consumer := range consumers {
+		all[consumer] = Stored(counted[i].storedCounts)
+	}
+
+	return all, nil
+}
+
+// queueCounts counts stored messages. Its methods do not use the transaction of ctx.
+type queueCounts struct {
+	db      *sqlrun.Runner
+	stored  *sqlqueue.InboxTable
+	records *storedTable
+}
+
+// newQueueCounts returns the counter of the queues in stored. db runs its statements.
+func newQueueCounts(db *sqlrun.Runner, stored *sqlqueue.InboxTable, records *storedTable) *queueCounts {
+	return &queueCounts{db: db, stored: stored, records: records}
+}
+
+// storedCounts holds the number of a consumer's stored messages in each state. It converts to inboxstore.Stored, which
+// describes the fields.
+type storedCounts struct {
+	Accepted, Leased, Dead int64
+	Waiting                int64
+}
+
+// consumerCounts describes a consumer's stored messages.
+type consumerCounts struct {
+	storedCounts
+	OldestAge time.Duration // how long the most overdue message has been due
+}
+
+// count counts one consumer's messages.
+func (s *queueCounts) count(ctx context.Context, consumer string) (storedCounts, error) {
+	counts, _, err := countStored(ctx, s, consumer)
+	return counts, err
+}
+
+// countAll counts the messages of several consumers, usually with one statement. The result has the order of consumers.
+func (s *queueCounts) countAll(ctx context.Context, consumers []string) ([]consumerCounts, error) {
+	prefetched := prefetchCounts(ctx, s, consumers)
+
+	all := make([]consumerCounts, len(consumers))
+	for i, consumer := range consumers {
+		counts, age, err := countStored(ctx, prefetched, consumer)
 		if err != nil {
 			return nil, err
 		}
-		all[consumer] = count
+		all[i] = consumerCounts{storedCounts: counts, OldestAge: age}
 	}
 
 	return all, nil

@@ -23,7 +23,7 @@ import (
 
 // appendOverDead appends envelopes to the consumer's queue, and then resolves those whose IDs have dead letters.
 func (s *sqlQueue) appendOverDead(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
-	results, err := s.appender.Insert(ctx, s.forConsumer(consumer), envelopes)
+	results, err := s.appender.Insert(ctx, s.listeners.acceptedQueue(consumer), envelopes)
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +74,12 @@ func (s *sqlQueue) isAcceptedButUnstored(ctx context.Context, consumer, id strin
 		return false, err
 	}
 
-	var storedState string
-	_, err = s.db.Row(ctx, "find_unprocessed", []any{consumer, id}, new(int64), &storedState, new([]byte), new(string))
+	stored, err := s.records.findUnprocessed(ctx, consumer, id)
 	if err != nil {
 		return false, err
 	}
-	if storedState != "" {
-		return storedState == storedDead, nil
+	if stored != nil {
+		return stored.state == storedDead, nil
 	}
 
 	// The row is also missing if another transaction has processed the message between the two reads.
@@ -145,7 +144,7 @@ func (s *sqlQueue) resolveDead(
 		remaining[n] = envelopes[i]
 	}
 
-	appended, err := s.appender.Insert(ctx, s.forConsumer(consumer), remaining)
+	appended, err := s.appender.Insert(ctx, s.listeners.acceptedQueue(consumer), remaining)
 	if err != nil {
 		return err
 	}
@@ -175,7 +174,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, later knownid.Late
 		return deadID{}, err
 	}
 	if compensated != nil {
-		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
+		err = s.dedup.deleteInboxRow(ctx, key.Consumer, key.MessageID)
 		return deadID{compensated: compensated, first: compareWithCompensated(compensated, later)}, err
 	}
 
@@ -190,7 +189,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, later knownid.Late
 		match = knownid.Compare(knownid.Earlier{Key: dead.KeyWithDigest(), Message: dead.Message, Dead: true}, later)
 	}
 	if match.Verdict == knownid.BesideDead {
-		if err := s.moveDeadToReusedID(ctx, row.seq); err != nil {
+		if _, err := s.records.moveToReusedID(ctx, row.seq); err != nil {
 			return deadID{}, err
 		}
 	}
@@ -201,34 +200,32 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, later knownid.Late
 // lockDead locks and returns the dead row with the ID of key. It returns nil if an operator has discarded that row
 // since the append.
 func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error) {
-	var seq int64
-	found, err := s.db.Row(ctx, "find_record", []any{key.Consumer, key.MessageID}, &seq, new(string))
+	seq, state, err := s.records.findRecord(ctx, key.Consumer, key.MessageID)
 	if err != nil {
 		return nil, err
 	}
-	if !found {
+	if state == "" {
 		return nil, nil
 	}
 
-	const noLeaseToken = ""
-	locked, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, new(record).lockScanDest()...)
+	locked, err := s.records.lockUnleased(ctx, seq)
 	if err != nil {
 		return nil, err
 	}
-	if !locked {
+	if locked == nil {
 		return nil, nil
 	}
 
-	return readRecord(ctx, s.db, seq)
+	return s.records.readRecord(ctx, seq)
 }
 
 // deleteAccepted deletes a message's inbox row, and its row in the consumer's own queue.
 func (s *sqlQueue) deleteAccepted(ctx context.Context, consumer, id string) error {
-	if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, consumer, id); err != nil {
+	if err := s.dedup.deleteInboxRow(ctx, consumer, id); err != nil {
 		return err
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteStoredRow, consumer, id)
+	_, err := s.records.deleteInQueue(ctx, consumer, id)
 	return err
 }
 

@@ -35,10 +35,10 @@ const maxOtherConsumers = 100
 // [Store.ForgetProcessed] treats the names that consumers returns as live.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	// Both deferred calls run after the return statement has set stop, and wrap it, so that stop also ends what they
-	// start. addUntilStop makes ForgetProcessed treat the consumers as running. It is skipped for an invalid store,
-	// which has no operator component. StartAndChainStop starts saving the activity counts.
+	// start. noteRunning makes ForgetProcessed treat the consumers as running. It is skipped for an invalid store,
+	// which has no components. StartAndChainStop starts saving the activity counts.
 	if s.Validate() == nil {
-		defer s.operator.observers.addUntilStop(&stop, consumers)
+		defer s.forgetting.noteRunning(&stop, func() []string { return consumerNames(consumers) })
 	}
 	defer activity.StartAndChainStop(s.UnitOfWork(), &stop)
 
@@ -88,14 +88,14 @@ func observe(
 			}
 		}
 
-		var depths []telemetry.Depth
-		counts := prefetchCounts(ctx, store.queue, names)
-		for _, consumer := range names {
-			stored, age, err := countStored(ctx, counts, consumer)
-			if err != nil {
-				return nil, err
-			}
+		counted, err := store.counts.countAll(ctx, names)
+		if err != nil {
+			return nil, err
+		}
 
+		var depths []telemetry.Depth
+		for i, consumer := range names {
+			stored := counted[i]
 			depths = append(depths, telemetry.Depth{
 				Consumer: consumer,
 				States: map[string]int64{
@@ -104,7 +104,7 @@ func observe(
 					"dead":     stored.Dead,
 					"waiting":  stored.Waiting,
 				},
-				OldestAge: age,
+				OldestAge: stored.OldestAge,
 				Paused:    paused[consumer],
 			})
 		}

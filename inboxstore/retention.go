@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
@@ -45,7 +46,7 @@ type deadScope = backend.Handle[*purge.Scope]
 
 // failureCountAge returns how long failure counts are kept, or 0 for indefinitely. The age is at least r.Processed,
 // because deleting a count too early would reset the attempts of a message that is still retrying.
-func (r Retention) failureCountAge() time.Duration {
+func failureCountAge(r purge.Retention) time.Duration {
 	age := cmp.Or(r.Failures, r.Dead)
 	if age <= 0 {
 		return 0
@@ -55,12 +56,14 @@ func (r Retention) failureCountAge() time.Duration {
 
 // sqlRetention deletes the rows whose retention has expired.
 type sqlRetention struct {
-	db          *sqlrun.Runner // the store's statements
-	sql         *sqlrun.Runner // purge.sql
-	dedup       *sqlDedup
-	transitions *transitions
-	history     *activity.History
-	series      purge.Series // where the next chunk of each kind starts
+	db      *sqlrun.Runner // the store's statements
+	sql     *sqlrun.Runner // purge.sql
+	dedup   *sqlDedup
+	records *storedTable
+	hooks   *hookRecords
+	retries *sqlRetries
+	history *activity.History
+	series  purge.Series // where the next chunk of each kind starts
 
 	// purgeNumbers deletes used row numbers from the table in which MySQL allocates them. It is sqlrun.NoStatement on
 	// other databases.
@@ -77,14 +80,18 @@ type sqlRetention struct {
 	digests digestBackfill
 }
 
-func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, transitions *transitions, history *activity.History) *sqlRetention {
+// newSQLRetention returns the component whose statements db runs.
+func newSQLRetention(db *sqlrun.Runner, records *storedTable, dedup *sqlDedup, hooks *hookRecords, retries *sqlRetries) *sqlRetention {
 	statements := sqlrun.New(db.Work(), purge.File)
 	s := &sqlRetention{
 		db:           db,
 		sql:          statements,
 		dedup:        dedup,
-		transitions:  transitions,
-		history:      history,
+		records:      records,
+		hooks:        hooks,
+		retries:      retries,
+		history:      activity.NewHistory(db.Work(), storage.Inbox),
+		digests:      digestBackfill{db: db, records: records},
 		purgeNumbers: db.FirstAvailable("purge_numbers"),
 		relatedStatements: []string{
 			"delete_retries", // first, because a retry that remains keeps its failure count
@@ -129,19 +136,27 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
-	return s.retention.purge(ctx, keep, limit)
+
+	periods := purge.Retention{
+		Processed: keep.Processed,
+		Stored:    keep.Stored,
+		Dead:      keep.Dead,
+		Failures:  keep.Failures,
+		DeadScope: backend.Of(keep),
+	}
+	return s.retention.purge(ctx, periods, limit)
 }
 
 // purge deletes one chunk of each kind of row. The caller repeats the call until it deletes fewer than limit rows, and
 // those calls form a series. Only the last call of a series purges the history, which holds the activity counts and
 // the errors of failed attempts.
-func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
+func (s *sqlRetention) purge(ctx context.Context, keep purge.Retention, limit int) (int64, error) {
 	// MySQL allocates row numbers from a table that grows with each append. That table has no retention.
 	if err := purge.DeleteUsedSequenceNumbers(ctx, s.db, s.purgeNumbers, limit); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
 
-	if err := s.digests.completeRetries(ctx, s.db, limit); err != nil {
+	if err := s.digests.completeRetries(ctx, limit); err != nil {
 		return 0, wrap("store missing digests", err)
 	}
 
@@ -155,7 +170,7 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 		return total, nil
 	}
 
-	if err := s.digests.advanceInDead(ctx, s.db, limit); err != nil {
+	if err := s.digests.advanceInDead(ctx, limit); err != nil {
 		return total, wrap("store missing digests", err)
 	}
 
@@ -168,7 +183,7 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 
 // kinds lists the kinds of rows that a purge deletes. Each has its retention, a function that deletes a chunk
 // in a new transaction, and the statement that finds its oldest row.
-func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
+func (s *sqlRetention) kinds(keep purge.Retention) []purge.Kind {
 	stored := func(name, state string, retention time.Duration) purge.Kind {
 		purgeState := func(ctx context.Context, c *purge.Chunk) (int64, error) {
 			return s.purgeStored(ctx, c, "lock_stored", state)
@@ -183,7 +198,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	}
 
 	dead := stored("dead", storedDead, keep.Dead)
-	if scope := backend.Of(keep); scope != nil {
+	if scope := keep.DeadScope; scope != nil {
 		dead = s.deadKindOf(scope.Consumers, keep.Dead)
 	}
 
@@ -196,7 +211,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 		stored("stored", storedProcessed, keep.Stored),
 		stored("canceled", storedCanceled, keep.Stored),
 		dead,
-		{Name: "failure", Retention: keep.failureCountAge(), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "oldest_failure"},
+		{Name: "failure", Retention: failureCountAge(keep), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "oldest_failure"},
 	}
 }
 
@@ -218,10 +233,7 @@ func (s *sqlRetention) deadKindOf(consumers []string, retention time.Duration) p
 
 // lag returns how far the oldest deletable row is past its retention. A growing lag shows that purging does not keep up.
 func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	retention := Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead, Failures: keep.Failures}
-	backend.Set(&retention, keep.DeadScope)
-
-	return s.series.Lag(ctx, s.sql, s.kinds(retention))
+	return s.series.Lag(ctx, s.sql, s.kinds(keep))
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
@@ -311,7 +323,7 @@ func (s *sqlRetention) moveRemainingDead(ctx context.Context, list string) error
 	}
 
 	for _, seq := range seqs {
-		if _, err := moveToReusedID(ctx, s.db, seq); err != nil {
+		if _, err := s.records.moveToReusedID(ctx, seq); err != nil {
 			return err
 		}
 	}
@@ -374,7 +386,7 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statemen
 	switch {
 	case len(toDelete) == 0:
 	case state == storedDead:
-		_, err = s.transitions.discard(ctx, toDelete)
+		_, err = s.retries.discard(ctx, toDelete)
 	default:
 		_, err = s.sql.Exec(ctx, "delete_expired", seqList(toDelete...))
 	}
@@ -412,4 +424,12 @@ func (s *sqlRetention) purgeStripped(ctx context.Context, retention time.Duratio
 	}
 
 	return nil
+}
+
+// now reads the database's clock.
+func (s *sqlRetention) now(ctx context.Context) (time.Time, error) {
+	// The statement "clock" takes no arguments, and returns the Unix time in microseconds.
+	var micros int64
+	_, err := s.sql.RowInReadTx(ctx, "clock", nil, &micros)
+	return time.UnixMicro(micros), err
 }

@@ -19,10 +19,10 @@ import (
 // is deduplicated, so only copies protect rows. A series is a sequence of Purge calls. It ends with the call that
 // deletes fewer rows than its limit.
 
-// protectedKeys returns the inbox rows that must outlive r. For each other ID under which r is deduplicated, those
+// protectedKeysOf returns the inbox rows that must outlive r. For each other ID under which r is deduplicated, those
 // are the handler's row and the dead hook's row. A purge of such a row does not delete r, because the IDs differ, so
 // a replay of r could then repeat the handler or the dead hook.
-func (r *record) protectedKeys() (keys []inbox.Key) {
+func protectedKeysOf(r *record) (keys []inbox.Key) {
 	for _, id := range ident.OtherMessageIDs(r.key.MessageID, r.origin) {
 		keys = append(keys, inbox.Key{
 			Consumer:  r.key.Consumer,
@@ -99,7 +99,7 @@ func (s *sqlRetention) restoreProtected(
 		}
 
 		if outcome := successes[key]; outcome.succeeded {
-			if err := s.dedup.markHookRecord(ctx, key, outcome); err != nil {
+			if err := s.hooks.markHookRecord(ctx, key, outcome); err != nil {
 				return err
 			}
 		}
@@ -112,7 +112,7 @@ func (s *sqlRetention) restoreProtected(
 // is the consumer to which the hook belongs. The check saves the costlier readProtected.
 func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) (bool, error) {
 	// stmtListQueues lists the queues that have stored messages. A queue belongs to one consumer.
-	queues, err := queryConsumers(ctx, s.db, stmtListQueues)
+	queues, err := s.records.listQueues(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -127,7 +127,7 @@ func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) 
 	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return hasStored[key.Consumer] }), nil
 }
 
-// readProtected returns the keys of all inbox rows that stored messages protect; see [record.protectedKeys].
+// readProtected returns the keys of all inbox rows that stored messages protect; see [protectedKeysOf].
 func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
 	keys := map[inbox.Key]bool{}
 	read := func(scan sqlrun.Scan) error {
@@ -140,7 +140,7 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		r.key.Consumer = rowformat.Consumer(r.queue)
 		_, r.origin = rowformat.Parse(r.queue, r.key.MessageID, nil, metadata)
 
-		for _, key := range r.protectedKeys() {
+		for _, key := range protectedKeysOf(&r) {
 			keys[key] = true
 		}
 

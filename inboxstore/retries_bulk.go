@@ -28,9 +28,9 @@ type recordJSON struct {
 	Metadata string `json:"metadata,omitempty"`
 }
 
-// toJSON returns the JSON form of r, without metadata. The statements use the idempotency key only if
+// toRecordJSON returns the JSON form of r, without metadata. The statements use the idempotency key only if
 // [record.confirmedKey] has it, because an unconfirmed key may be wrong.
-func (r *record) toJSON() recordJSON {
+func toRecordJSON(r *record) recordJSON {
 	w := recordJSON{Seq: r.seq}
 	if r.confirmedKey().IdempotencyKey != "" {
 		w.Keyed = 1
@@ -44,14 +44,14 @@ func (r *record) toJSON() recordJSON {
 func recordsJSON(records []*record) []recordJSON {
 	rows := make([]recordJSON, len(records))
 	for i, r := range records {
-		rows[i] = r.toJSON()
+		rows[i] = toRecordJSON(r)
 	}
 	return rows
 }
 
 // execRecords runs a statement of bulk.sql, unless there are no rows. The first argument of the statement is rows, as
 // JSON, and args follow it.
-func (s *transitions) execRecords(ctx context.Context, name string, rows []recordJSON, args ...any) (err error) {
+func (s *sqlRetries) execRecords(ctx context.Context, name string, rows []recordJSON, args ...any) (err error) {
 	if len(rows) > 0 {
 		_, err = s.db.Exec(ctx, name, append([]any{sqlrun.JSON(rows)}, args...)...)
 	}
@@ -59,7 +59,7 @@ func (s *transitions) execRecords(ctx context.Context, name string, rows []recor
 }
 
 // eachRecord is like execRecords for a statement that returns rows.
-func (s *transitions) eachRecord(
+func (s *sqlRetries) eachRecord(
 	ctx context.Context,
 	name string,
 	rows []recordJSON,
@@ -73,30 +73,9 @@ func (s *transitions) eachRecord(
 
 // lockPage locks the stored rows with the given numbers, except those with an unexpired lease. It returns the rows
 // for which keep is true, in order of their numbers.
-//
-// The wait for a lock is limited, because a hung handler lets its lease expire while its open transaction keeps the row
-// locked indefinitely.
-func (s *transitions) lockPage(
-	ctx context.Context,
-	seqs []int64,
-	keep func(*record) bool,
-) (records []*record, err error) {
-	err = s.db.Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.dedup.lockWait)}, func(scan sqlrun.Scan) error {
-		r := new(record)
-		if err := scan(append([]any{&r.seq}, r.lockScanDest()...)...); err != nil {
-			return err
-		}
-
-		r.decode()
-		if keep(r) {
-			records = append(records, r)
-		}
-
-		return nil
-	})
-
-	slices.SortFunc(records, func(a, b *record) int { return cmp.Compare(a.seq, b.seq) })
-	return records, err
+func (s *sqlRetries) lockPage(ctx context.Context, seqs []int64, keep func(*record) bool) ([]*record, error) {
+	records, err := s.records.lockRows(ctx, seqs, s.dedup.lockWait)
+	return slices.DeleteFunc(records, func(r *record) bool { return !keep(r) }), err
 }
 
 // neighbors describes the other rows that have the ID or confirmed idempotency key of a stored message.
@@ -107,7 +86,7 @@ type neighbors struct {
 
 // findNeighbors returns the neighbors of records by row number. If both the ID and the key have an inbox row, the key's
 // row decides the state, unless the ID's row is processed or accepted.
-func (s *transitions) findNeighbors(ctx context.Context, records []*record) (map[int64]neighbors, error) {
+func (s *sqlRetries) findNeighbors(ctx context.Context, records []*record) (map[int64]neighbors, error) {
 	found := make(map[int64]neighbors, len(records))
 	err := s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
 		var seq int64
@@ -129,7 +108,7 @@ func (s *transitions) findNeighbors(ctx context.Context, records []*record) (map
 
 // moveThoseWithTakenIDs calls moveIfIDTaken for each of the dead records that has a neighbor. It returns the records to
 // replay, and the states of their inbox rows by row number.
-func (s *transitions) moveThoseWithTakenIDs(ctx context.Context, records []*record) ([]*record, map[int64]string, error) {
+func (s *sqlRetries) moveThoseWithTakenIDs(ctx context.Context, records []*record) ([]*record, map[int64]string, error) {
 	found, err := s.findNeighbors(ctx, records)
 	if err != nil {
 		return nil, nil, err
@@ -183,7 +162,7 @@ func (set identitySet) hasAny(ids ...identity) bool {
 // stays dead if it would be a duplicate.
 //
 // It uses a fixed number of statements, except for intakes, taken IDs and the rows that it must try again.
-func (s *transitions) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *sqlRetries) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
 	if err != nil {
 		return nil, err
@@ -233,7 +212,7 @@ func (s *transitions) replay(ctx context.Context, seqs []int64) (consumers []str
 	}
 
 	// Delete the intakes' inbox rows that were inserted above for the messages that have stayed dead.
-	if err := s.rows.deleteIntakeRowsOfDead(ctx, chosen...); err != nil {
+	if err := s.deleteIntakeRowsOfDead(ctx, chosen...); err != nil {
 		return nil, err
 	}
 
@@ -250,7 +229,7 @@ func (s *transitions) replay(ctx context.Context, seqs []int64) (consumers []str
 // chooseReplays returns the dead records that can be replayed, and restores their inbox rows in their intakes. states
 // is from moveThoseWithTakenIDs. accepted holds the numbers of the chosen rows that need new inbox rows. duplicates
 // holds those of the rows whose ID or idempotency key is taken by an earlier row, or in their intake.
-func (s *transitions) chooseReplays(
+func (s *sqlRetries) chooseReplays(
 	ctx context.Context,
 	records []*record,
 	states map[int64]string,
@@ -278,7 +257,7 @@ func (s *transitions) chooseReplays(
 		}
 
 		// A message that came through an intake needs its inbox row there again too.
-		restored, err := s.rows.intakes.restoreInboxRow(ctx, r.origin.Intake)
+		restored, err := s.intakes.restoreInboxRow(ctx, r.origin.Intake)
 		if err != nil {
 			return nil, nil, nil, err
 		}
@@ -296,37 +275,37 @@ func (s *transitions) chooseReplays(
 }
 
 // discard deletes the dead messages among seqs together with their stored successes, and returns the consumer of each.
-func (s *transitions) discard(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *sqlRetries) discard(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
 	if err != nil {
 		return nil, err
 	}
 
-	consumers, err = queryConsumers(ctx, s.db, "discard_dead", seqList(seqs...))
+	consumers, err = s.records.deleteDead(ctx, seqs...)
 	if err != nil {
 		return nil, err
 	}
 
-	return consumers, s.dedup.forgetSuccesses(ctx, records)
+	return consumers, s.hooks.forgetSuccesses(ctx, records)
 }
 
-// giveUp marks the messages among seqs as dead that [record.canGiveUp] accepts, deletes their failure counts, and
+// giveUp marks the messages among seqs as dead that [canGiveUp] accepts, deletes their failure counts, and
 // returns the consumer of each changed row. It uses a fixed number of statements, except for intakes and large metadata.
 //
 // A row whose ID or idempotency key is also in use elsewhere needs a comparison, which can end in a rollback. rest holds
 // the numbers of such rows, and the caller must pass each to giveUp again, alone and in a new transaction. For a page
 // of one, rest is empty, and the error is [inbox.ErrInFlight] if another delivery is running or has taken effect.
-func (s *transitions) giveUp(
+func (s *sqlRetries) giveUp(
 	ctx context.Context,
 	seqs []int64,
 	escape escapeFunc,
 ) (consumers []string, rest []int64, err error) {
-	records, err := s.lockPage(ctx, seqs, (*record).canGiveUp)
+	records, err := s.lockPage(ctx, seqs, canGiveUp)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	if err := s.dedup.retainSuccesses(ctx, records...); err != nil {
+	if err := s.hooks.retainSuccesses(ctx, records...); err != nil {
 		return nil, nil, err
 	}
 
@@ -357,7 +336,7 @@ func (s *transitions) giveUp(
 			retries = append(retries, r)
 		default:
 			// The message is an accepted one. A dead message has no inbox row, not even in its intake.
-			if err := s.rows.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
+			if err := s.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
 				return nil, nil, err
 			}
 			earlier.add(ids...)
@@ -397,7 +376,7 @@ func (s *transitions) giveUp(
 	// One statement stores one text for the rows that have no error, so the rows are grouped by that text.
 	byErrorText := map[string][]*record{}
 	for _, r := range dead {
-		text := r.giveUpErrorText()
+		text := giveUpErrorText(r)
 		byErrorText[text] = append(byErrorText[text], r)
 		consumers = append(consumers, r.key.Consumer)
 	}
@@ -413,22 +392,21 @@ func (s *transitions) giveUp(
 }
 
 // giveUpAfterComparing marks a locked row as dead whose ID or idempotency key is also in use elsewhere, and deletes its
-// failure count. The other row can be a duplicate or a different message; see [transitions.markDeadOrReused].
-func (s *transitions) giveUpAfterComparing(ctx context.Context, r *record, escape escapeFunc) error {
+// failure count. The other row can be a duplicate or a different message; see [sqlRetries.markDeadOrReused].
+func (s *sqlRetries) giveUpAfterComparing(ctx context.Context, r *record, escape escapeFunc) error {
 	// A message that has only waited, or whose first lease has expired, has no error of its own.
-	r.lastError.String = cmp.Or(r.lastError.String, r.giveUpErrorText())
+	r.lastError.String = cmp.Or(r.lastError.String, giveUpErrorText(r))
 	if err := s.markDeadOrReused(ctx, r, escape); err != nil {
 		return err
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteFailureCount, r.key.Consumer, r.key.MessageID)
-	return err
+	return s.failures.deleteCount(ctx, r.key.Consumer, r.key.MessageID)
 }
 
 // insertInboxRows inserts the inbox rows of records with distinct message IDs, as lockUnhandled does.
 // Concurrent deliveries then block until the transaction ends. The caller must delete the inbox rows of
 // inserted. free holds the row numbers of the records whose ID and idempotency key had no inbox row.
-func (s *transitions) insertInboxRows(
+func (s *sqlRetries) insertInboxRows(
 	ctx context.Context,
 	records []*record,
 ) (inserted []*record, free map[int64]bool, err error) {
@@ -484,7 +462,7 @@ const maxBulkMetadata = 1 << 20
 
 // buryRecords marks locked rows as dead, after the caller has deleted their inbox rows. It also deletes their failure
 // counts. It changes the records' queue and origin to match. A row without an error gets errorText.
-func (s *transitions) buryRecords(ctx context.Context, records []*record, errorText string, escape escapeFunc) error {
+func (s *sqlRetries) buryRecords(ctx context.Context, records []*record, errorText string, escape escapeFunc) error {
 	var rows []recordJSON
 	size := 0
 	for i, r := range records {

@@ -163,7 +163,7 @@ func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbo
 	dead := h.dead
 	dead.Payload = slices.Clone(dead.Payload)
 	dead.Metadata = maps.Clone(dead.Metadata)
-	dead.Error = inbox.Clean(dead.Error, MaxErrorLength)
+	dead.Error = inbox.Clean(dead.Error, maxErrorLength)
 
 	h.ran = true
 
@@ -233,5 +233,5 @@ func (h *deadHook) asHookError(err error) error {
 	if err == nil || !h.ran {
 		return err
 	}
-	return delivery.DeadHookError{Text: inbox.Clean(err.Error(), MaxErrorLength)}
+	return delivery.DeadHookError{Text: inbox.Clean(err.Error(), maxErrorLength)}
 }

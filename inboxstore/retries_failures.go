@@ -3,14 +3,15 @@ package inboxstore
 import (
 	"cmp"
 	"context"
-	"database/sql"
+	"crypto/sha256"
+	"fmt"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -21,30 +22,26 @@ import (
 // count a delivery in advance, before its handler runs, so that a crash counts as an attempt. That is a "provisional
 // count". A "paused backlog" is the messages that a pause has stored in the retry queue; see clearBacklogKey.
 
-// sqlFailures is the part of [sqlRetries] that owns the failure counts and the history of attempts.
+// sqlFailures owns the failure counts and the history of attempts.
 type sqlFailures struct {
-	db        *sqlrun.Runner
-	dedup     *sqlDedup
-	facts     *sqlFacts
-	history   *activity.History
-	txOptions []uow.Option // of Fail's transaction
+	db      *sqlrun.Runner
+	records *storedTable
+	dedup   *sqlDedup
+	facts   *sqlFacts
+	pauses  *pauses.Table // a grace period excludes the time of a pause
+	history *activity.History
 }
 
-func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
-	s := &sqlFailures{
+// newSQLFailures returns the failure counts whose statements db runs.
+func newSQLFailures(db *sqlrun.Runner, records *storedTable, dedup *sqlDedup, facts *sqlFacts, paused *pauses.Table) *sqlFailures {
+	return &sqlFailures{
 		db:      db,
+		records: records,
 		dedup:   dedup,
 		facts:   facts,
+		pauses:  paused,
 		history: activity.NewHistory(db.Work(), storage.Inbox),
 	}
-
-	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
-	// reads and writes the history. Fail needs only row locks.
-	if db.Work().Dialect().Name == dialect.Postgres.Name {
-		s.txOptions = []uow.Option{uow.At(sql.LevelReadCommitted)}
-	}
-
-	return s
 }
 
 // Fail implements [storeapi.Failures].
@@ -77,7 +74,7 @@ func (s *sqlFailures) increment(
 	// The upsert adds to the message's count in inbox_failures, replaces its last error, and returns the new count. It
 	// runs first, because its row lock makes concurrent deliveries of the message record their failures one at a time.
 	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
-	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
+	lastError := escape(inbox.Clean(f.Error, maxErrorLength))
 	args := []any{f.Consumer, f.MessageID, topic, lastError, addedAttempts, opts.FailedInHandler}
 	if _, err := s.db.Row(ctx, stmtUpsertFailureCount, args, &attempts); err != nil {
 		return 0, err
@@ -86,8 +83,8 @@ func (s *sqlFailures) increment(
 	// A failure is excused, and its count taken back, within the message's grace period or if the broker has
 	// redelivered the message before its backoff has passed. Rapid redeliveries would otherwise use up its
 	// attempts.
-	attempts = opts.attemptNumber(attempts)
-	excused, err := s.isExcused(ctx, f, opts.uncountedPeriod(attempts), opts.Grace)
+	attempts = attemptNumber(opts, attempts)
+	excused, err := s.isExcused(ctx, f, uncountedPeriod(opts, attempts), opts.Grace)
 	if err != nil {
 		return attempts, err
 	}
@@ -111,13 +108,13 @@ func (s *sqlFailures) noteFailure(ctx context.Context, f delivery.Failure, opts 
 		if claim.inRetryQueue {
 			queue = rowformat.RetryQueue(f.Consumer)
 		}
-		if _, err := s.db.Exec(ctx, "set_must_run", queue, f.MessageID, claim.lease.Receipt, opts.FailedInHandler); err != nil {
+		if err := s.records.markMustRun(ctx, queue, f.MessageID, claim.lease.Receipt, opts.FailedInHandler); err != nil {
 			return err
 		}
 	}
 
 	if mayHaveBacklogKey(ctx, f, opts) {
-		if err := s.clearBacklogKey(ctx, f.Consumer, f.MessageID); err != nil {
+		if err := s.records.clearBacklogKey(ctx, f.Consumer, f.MessageID); err != nil {
 			return err
 		}
 	}
@@ -128,7 +125,7 @@ func (s *sqlFailures) noteFailure(ctx context.Context, f delivery.Failure, opts 
 // hasSuccess reports whether an earlier release has stored a leased handler's success in the failure count of the
 // message that Bury is about to store as d. It locks that count, in the transaction of ctx.
 func (s *sqlFailures) hasSuccess(ctx context.Context, d inbox.Dead, opts callOptions) (bool, error) {
-	for _, id := range opts.countedIDs(d) {
+	for _, id := range countedIDs(opts, d) {
 		var hadSuccess bool
 		if _, err := s.db.Row(ctx, "had_success", []any{d.Consumer, id}, &hadSuccess); err != nil {
 			return false, err
@@ -143,7 +140,7 @@ func (s *sqlFailures) hasSuccess(ctx context.Context, d inbox.Dead, opts callOpt
 
 // countedIDs returns the IDs under which the failures of d may have been counted. A message that moves to another row
 // as it becomes dead has failed under the ID of its former row.
-func (o callOptions) countedIDs(d inbox.Dead) []string {
+func countedIDs(o callOptions, d inbox.Dead) []string {
 	if o.MovedFrom == "" {
 		return []string{d.MessageID}
 	}
@@ -176,7 +173,7 @@ func (s *sqlFailures) isExcused(ctx context.Context, f delivery.Failure, period,
 
 	// Deleting a pause moves the first failure forward. A timed pause ends before it is deleted, so its time may still
 	// be part of age.
-	paused, err := s.dedup.pauses.UnreportedTime(ctx, f.Consumer, age)
+	paused, err := s.pauses.UnreportedTime(ctx, f.Consumer, age)
 	if err != nil {
 		return false, err
 	}
@@ -188,7 +185,7 @@ func (s sqlProtocol) Uncount(ctx context.Context, consumer, messageID string, re
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.retries.failures.uncount(ctx, consumer, messageID, retainFirstCount)
+	return s.failures.uncount(ctx, consumer, messageID, retainFirstCount)
 }
 
 // uncount takes back a provisional count, in a separate transaction. With retainFirstCount, a count of 1 stays,
@@ -215,11 +212,11 @@ func (s sqlProtocol) Forget(ctx context.Context, consumer, messageID string) err
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.retries.failures.deleteCount(ctx, consumer, messageID)
+	return s.failures.reset(ctx, consumer, messageID)
 }
 
-// deleteCount deletes the failure count of a message.
-func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID string) error {
+// reset deletes the failure count of a message, in a separate transaction.
+func (s *sqlFailures) reset(ctx context.Context, consumer, messageID string) error {
 	_, err := s.db.ExecInNewTx(ctx, stmtDeleteFailureCount, consumer, messageID)
 	return wrap("reset failure count", err)
 }
@@ -242,26 +239,6 @@ func (s *sqlFailures) countPostponed(
 	}
 
 	return attempts, s.noteFailure(ctx, failureOf(p), opts)
-}
-
-// failureCount implements [storeapi.Lookups.FailureCount].
-func (s *Store) failureCount(ctx context.Context, key inbox.Key) (int, error) {
-	n, err := s.retries.failureCount(ctx, key)
-	if err != nil {
-		return 0, wrap("read failure count", err)
-	}
-
-	// The subscriber and the handler can use different stores. Postpone counts in the subscriber's store, and Fail in
-	// the handler's, so the higher count is returned.
-	if claim := deliveryClaim(ctx, key); claim != nil && !claim.belongsTo(s.work) {
-		other, err := claim.store.retries.failureCount(ctx, key)
-		if err != nil {
-			return 0, wrap("read failure count", err)
-		}
-		n = max(n, other)
-	}
-
-	return n, nil
 }
 
 // count returns the number of failed deliveries of a message. It reads in the transaction of
@@ -310,7 +287,7 @@ func (s *sqlFailures) addAttemptIfRunning(
 		state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
 		return state != inboxProcessed, err
 	}
-	return s.addAttempt(ctx, key, escape(inbox.Clean(cause, MaxErrorLength)), number, stillRunning)
+	return s.addAttempt(ctx, key, escape(inbox.Clean(cause, maxErrorLength)), number, stillRunning)
 }
 
 // recordDeath adds the last error of a message that the transaction of ctx has marked as dead to its history. After
@@ -412,10 +389,71 @@ func mayHaveBacklogKey(ctx context.Context, f delivery.Failure, opts callOptions
 	return claim != nil && claim.inRetryQueue && claim.hasOrderingKey && !opts.CountsInAdvance
 }
 
-// clearBacklogKey lets the rest of a paused backlog overtake a message, if the message is part of one. The
-// messages that a pause has stored stay in order under a generated ordering key, and clearBacklogKey removes that
-// key; see [rowformat.BacklogKey].
-func (s *sqlFailures) clearBacklogKey(ctx context.Context, consumer, id string) (err error) {
-	_, err = s.db.Exec(ctx, "leave_backlog", rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
+// deleteCount deletes the failure count of a message, in the transaction of ctx.
+func (s *sqlFailures) deleteCount(ctx context.Context, consumer, id string) error {
+	_, err := s.db.Exec(ctx, stmtDeleteFailureCount, consumer, id)
 	return err
+}
+
+// lockConflictsOf makes the erasure of an ID and the dead letters of its conflicts wait for each other, until the
+// transaction ends. A later letter then sees the erasure, and a later erasure can find the letter.
+//
+// The message's own rows cannot serve as the lock, because a running handler holds them. The lock is a failure count
+// under a name that no consumer has.
+func (s *sqlFailures) lockConflictsOf(ctx context.Context, consumer, id string) error {
+	return s.lockAndDeleteFailureCount(ctx, conflictLockName(consumer), id)
+}
+
+// conflictLockName returns the name under which [sqlFailures.lockConflictsOf] locks the IDs of a consumer. On MySQL, the name of a
+// failure count has at most [inbox.MaxID] bytes, so a consumer that leaves no room for the suffix is hashed.
+func conflictLockName(consumer string) string {
+	if len(consumer)+len(rowformat.RetrySuffix) > inbox.MaxID {
+		consumer = fmt.Sprintf("%x", sha256.Sum256([]byte(consumer)))
+	}
+	return rowformat.RetryQueue(consumer)
+}
+
+// lockAndDeleteFailureCount deletes a failure count, and makes its other writers wait until the transaction ends. A
+// delete locks nothing if there is no count, so an upsert first creates or locks the row.
+func (s *sqlFailures) lockAndDeleteFailureCount(ctx context.Context, consumer, id string) error {
+	const (
+		noTopic         = ""
+		noError         = ""
+		noIncrement     = 0
+		failedInHandler = false
+	)
+	args := []any{consumer, id, noTopic, noError, noIncrement, failedInHandler}
+	if _, err := s.db.Row(ctx, stmtUpsertFailureCount, args, new(int)); err != nil {
+		return err
+	}
+
+	return s.deleteCount(ctx, consumer, id)
+}
+
+// countAcrossStores returns the number of failed deliveries of a message.
+//
+// The subscriber and the handler can use different stores. Postpone counts in the subscriber's store, and Fail in the
+// handler's, so the higher count is returned.
+func (s *sqlFailures) countAcrossStores(ctx context.Context, key inbox.Key) (int, error) {
+	n, err := s.count(ctx, key)
+	if err != nil {
+		return 0, wrap("read failure count", err)
+	}
+
+	claim := deliveryClaim(ctx, key)
+	if claim == nil || claim.belongsTo(s.db.Work()) {
+		return n, nil
+	}
+
+	other, err := claim.store.FailureCount(ctx, key)
+	if err != nil {
+		return 0, err
+	}
+	return max(n, other), nil
+}
+
+// attempts returns the history of a message, newest first.
+func (s *sqlFailures) attempts(ctx context.Context, consumer, id string) ([]inbox.Attempt, error) {
+	const labelInErrors = "consumer"
+	return s.history.Attempts(ctx, labelInErrors, consumer, id)
 }

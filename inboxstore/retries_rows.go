@@ -8,7 +8,6 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file holds single steps that several state changes share. Each runs in the transaction of ctx. An intake is a
@@ -17,22 +16,9 @@ import (
 //
 // A consumer's queue of accepted messages has the consumer's name, and also holds its dead rows.
 
-// storedRows holds the steps on rows of inbox_stored that several [transitions] share.
-type storedRows struct {
-	db      *sqlrun.Runner
-	dedup   *sqlDedup
-	intakes sqlIntakes
-}
-
-// findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
-func (s *storedRows) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
-	_, err = s.db.Row(ctx, "find_record", []any{queue, id}, &seq, &state)
-	return seq, state, err
-}
-
 // execFenced runs a statement that changes a row only if its lease token matches. It returns
 // [inbox.ErrInFlight] if the lease is lost.
-func (s *storedRows) execFenced(ctx context.Context, statement string, args ...any) error {
+func (s *sqlRetries) execFenced(ctx context.Context, statement string, args ...any) error {
 	var seq int64
 	found, err := s.db.Row(ctx, statement, args, &seq)
 	if err != nil {
@@ -45,9 +31,9 @@ func (s *storedRows) execFenced(ctx context.Context, statement string, args ...a
 }
 
 // deleteRetry deletes the row of r in the retry queue, if there is one. The retry of a different message stays.
-func (s *storedRows) deleteRetry(ctx context.Context, r *record) error {
+func (s *sqlRetries) deleteRetry(ctx context.Context, r *record) error {
 	queue := rowformat.RetryQueue(r.key.Consumer)
-	retry, err := s.readInQueue(ctx, queue, r.key.MessageID)
+	retry, err := s.records.readInQueue(ctx, queue, r.key.MessageID)
 	if retry == nil {
 		return err
 	}
@@ -55,32 +41,31 @@ func (s *storedRows) deleteRetry(ctx context.Context, r *record) error {
 		return nil
 	}
 
-	_, err = s.db.Exec(ctx, stmtDeleteStoredRow, queue, r.key.MessageID)
+	_, err = s.records.deleteInQueue(ctx, queue, r.key.MessageID)
 	return err
 }
 
 // setMustRun sets must_run in the retry of r, if r or its failure count requires that.
-func (s *storedRows) setMustRun(ctx context.Context, r *record) error {
+func (s *sqlRetries) setMustRun(ctx context.Context, r *record) error {
 	const anyLeaseToken = ""
-	_, err := s.db.Exec(ctx, "set_must_run", r.queue, r.key.MessageID, anyLeaseToken, r.mustRun)
-	return err
+	return s.records.markMustRun(ctx, r.queue, r.key.MessageID, anyLeaseToken, r.mustRun)
 }
 
 // replaceContent overwrites the content, tenant and idempotency key of the row of r in the retry queue, because the
-// producer may have corrected the message. content is the result of [record.contentArgs], and confirmed says whether
+// producer may have corrected the message. content is the result of [contentArgs], and confirmed says whether
 // the inbox stage has computed the key. The row stays unchanged if an operator has edited it, or if the payload is
 // the same and the key is not confirmed.
-func (s *storedRows) replaceContent(ctx context.Context, r *record, content []any, confirmed bool) error {
+func (s *sqlRetries) replaceContent(ctx context.Context, r *record, content []any, confirmed bool) error {
 	args := append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed, knownid.Arg(r.key.Digest))
 	_, err := s.db.Exec(ctx, "replace_message", args...)
 	return err
 }
 
-// insertDead stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
-// overwrites that of the same message. insertDead then deletes the message's row in the retry queue, if any.
+// insertDeadRow stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
+// overwrites that of the same message. insertDeadRow then deletes the message's row in the retry queue, if any.
 //
 // It is used when the application calls Bury itself rather than through the middlewares.
-func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFunc) error {
+func (s *sqlRetries) insertDeadRow(ctx context.Context, r *record, escape escapeFunc) error {
 	// A message that another delivery has processed, or is handling, must not become dead.
 	if err := s.lockUnhandled(ctx, r); err != nil {
 		return err
@@ -89,29 +74,10 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFun
 		return err
 	}
 
-	if err := s.upsertDead(ctx, r, escape); err != nil {
+	if err := s.records.upsertDead(ctx, r, escape); err != nil {
 		return err
 	}
 	return s.deleteRetry(ctx, r)
-}
-
-// upsertDead writes r as a dead row of the consumer's main queue, over any row with its ID.
-func (s *storedRows) upsertDead(ctx context.Context, r *record, escape escapeFunc) error {
-	key := r.key
-	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
-
-	metadata := rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)
-
-	var occurredAt any
-	if !r.occurredAt.IsZero() {
-		occurredAt = r.occurredAt.UnixMicro()
-	}
-
-	_, err := s.db.Exec(ctx, "bury",
-		key.Consumer, key.MessageID, escape(r.topic), r.payload(), escape(metadata),
-		escape(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey), knownid.Arg(key.Digest),
-		nullable(r.orderingKey), nullable(r.contentType), nullable(r.source), occurredAt)
-	return err
 }
 
 // deleteSuperseded deletes the dead row of a message that also has a row in the retry queue, and sets
@@ -119,8 +85,8 @@ func (s *storedRows) upsertDead(ctx context.Context, r *record, escape escapeFun
 //
 // The newer delivery in the retry queue replaces it, so an operator must not be able to replay the old one. If
 // the dead hook has committed, deleteSuperseded returns [ident.ErrCompensated] instead, and the caller rolls back.
-func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
-	dead, err := s.readInQueue(ctx, r.key.Consumer, r.key.MessageID)
+func (s *sqlRetries) deleteSuperseded(ctx context.Context, r *record) error {
+	dead, err := s.records.readInQueue(ctx, r.key.Consumer, r.key.MessageID)
 	if err != nil {
 		return err
 	}
@@ -131,7 +97,7 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	// Check that the message still has a row in the retry queue. That row may be unlocked, so a
 	// concurrent transaction may have turned it into the dead row found above. Deleting the dead
 	// row would then lose the message.
-	_, retryState, err := s.findRecord(ctx, r.queue, r.key.MessageID)
+	_, retryState, err := s.records.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil {
 		return err
 	}
@@ -152,14 +118,14 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	r.mustRun = true
 
 	// discard_dead deletes the row only if it is still dead.
-	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(dead.seq))
+	_, err = s.records.deleteDead(ctx, dead.seq)
 	return err
 }
 
 // postponeAgain ends the lease of a failed delivery, stores its error and attempt count, and makes its row due after
-// wait. Unlike [transitions.reschedule], it leaves the row's tenant and idempotency key unchanged. It returns
+// wait. Unlike [sqlRetries.reschedule], it leaves the row's tenant and idempotency key unchanged. It returns
 // [inbox.ErrInFlight] if the lease is lost.
-func (s *storedRows) postponeAgain(
+func (s *sqlRetries) postponeAgain(
 	ctx context.Context,
 	claim *rowClaim,
 	failed *record,
@@ -172,7 +138,7 @@ func (s *storedRows) postponeAgain(
 
 // deleteIntakeRowsOfDead deletes the intake's inbox row, which [sqlIntakes.restoreInboxRow] has inserted, for each
 // record that a replay has left dead.
-func (s *storedRows) deleteIntakeRowsOfDead(ctx context.Context, records ...*record) error {
+func (s *sqlRetries) deleteIntakeRowsOfDead(ctx context.Context, records ...*record) error {
 	for _, r := range records {
 		if !r.origin.Intake.HasRow() {
 			continue

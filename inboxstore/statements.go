@@ -147,3 +147,35 @@ func deref(s *string) string {
 
 // microseconds converts a duration that a statement has returned. A negative one becomes 0.
 func microseconds(n int64) time.Duration { return time.Duration(max(0, n)) * time.Microsecond }
+
+// lockLimiter limits how long a transaction waits for a lock.
+type lockLimiter struct {
+	db   *sqlrun.Runner
+	wait time.Duration // the store's LockWait
+
+	// swapLockTimeout sets the transaction's lock timeout, and returns the previous one. It is [sqlrun.NoStatement] on
+	// the databases that have no such setting.
+	swapLockTimeout string
+}
+
+// newLockLimiter returns the limiter whose statement db runs.
+func newLockLimiter(db *sqlrun.Runner, wait time.Duration) *lockLimiter {
+	return &lockLimiter{db: db, wait: wait, swapLockTimeout: db.FirstAvailable("lock_wait")}
+}
+
+// withLockWait calls fn with the transaction's lock timeout set to wait, and then restores the previous one, because the
+// transaction may continue. If fn fails, the rollback restores it. The statement sets a timeout and returns the
+// previous one. On MySQL, MariaDB and SQLite, the connection's timeout applies.
+func (s *lockLimiter) withLockWait(ctx context.Context, wait time.Duration, fn func() error) error {
+	var before string
+	if _, err := s.db.Row(ctx, s.swapLockTimeout, []any{lockTimeout(wait)}, &before); err != nil {
+		return err
+	}
+
+	if err := fn(); err != nil {
+		return err
+	}
+
+	_, err := s.db.Row(ctx, s.swapLockTimeout, []any{before}, new(string))
+	return err
+}

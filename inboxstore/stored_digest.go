@@ -8,7 +8,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // The rows that earlier releases have stored have no digest. This file computes it from their content.
@@ -26,10 +25,10 @@ func digestOfRow(id string, msg *message.Message, origin rowformat.Origin) int64
 }
 
 // computeMissingDigest returns the digest that row seq lacks. It returns 0 if the row has one, or if it is unknown.
-func computeMissingDigest(ctx context.Context, db *sqlrun.Runner, seq int64) (int64, error) {
+func (s *storedTable) computeMissingDigest(ctx context.Context, seq int64) (int64, error) {
 	var queue, id, metadata string
 	var payload []byte
-	found, err := db.Row(ctx, "content_without_digest", []any{seq}, &queue, &id, &payload, &metadata)
+	found, err := s.db.Row(ctx, "content_without_digest", []any{seq}, &queue, &id, &payload, &metadata)
 	if err != nil {
 		return 0, err
 	}
@@ -42,8 +41,8 @@ func computeMissingDigest(ctx context.Context, db *sqlrun.Runner, seq int64) (in
 }
 
 // storeMissingDigest is like computeMissingDigest, but also stores the digest. The caller has locked the row.
-func storeMissingDigest(ctx context.Context, db *sqlrun.Runner, seq int64) (int64, error) {
-	digest, err := computeMissingDigest(ctx, db, seq)
+func (s *storedTable) storeMissingDigest(ctx context.Context, seq int64) (int64, error) {
+	digest, err := s.computeMissingDigest(ctx, seq)
 	if err != nil {
 		return 0, err
 	}
@@ -51,6 +50,6 @@ func storeMissingDigest(ctx context.Context, db *sqlrun.Runner, seq int64) (int6
 		return 0, nil
 	}
 
-	_, err = db.Exec(ctx, "set_digest", seq, digest)
+	_, err = s.db.Exec(ctx, "set_digest", seq, digest)
 	return digest, err
 }

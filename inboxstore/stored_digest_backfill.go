@@ -25,8 +25,11 @@ const (
 	backfillTxSize      = 50 // the most rows that one transaction locks
 )
 
-// digestBackfill holds the position up to which a store has supplied missing digests. The zero value is the start.
+// digestBackfill holds the position up to which a store has supplied missing digests.
 type digestBackfill struct {
+	db      *sqlrun.Runner
+	records *storedTable
+
 	mu sync.Mutex
 
 	// diedAt, in microseconds since the Unix epoch, and deadSeq identify the last dead row that was read.
@@ -46,7 +49,7 @@ type scannedRow[Position any] struct {
 
 // advanceInDead stores the missing digests in the next pages of dead rows, of at most limit rows each. It does nothing
 // while another call is running.
-func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, limit int) error {
+func (b *digestBackfill) advanceInDead(ctx context.Context, limit int) error {
 	if !b.mu.TryLock() {
 		return nil
 	}
@@ -54,7 +57,7 @@ func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, l
 
 	pageSize := min(limit, maxBackfillPageSize)
 	for range maxBackfillPages {
-		page, err := backfillPage[int64](ctx, db, "scan_dead", b.diedAt, b.deadSeq, pageSize)
+		page, err := backfillPage[int64](ctx, b, "scan_dead", b.diedAt, b.deadSeq, pageSize)
 		if err != nil {
 			return err
 		}
@@ -74,7 +77,7 @@ func (b *digestBackfill) advanceInDead(ctx context.Context, db *sqlrun.Runner, l
 
 // completeRetries stores the missing digests of all retrying rows, unless an earlier call has done so. It must precede
 // the purge of inbox rows. A retry without a digest would outlive the inbox row of its processed duplicate, and run.
-func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner, limit int) error {
+func (b *digestBackfill) completeRetries(ctx context.Context, limit int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -82,7 +85,11 @@ func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner,
 		return nil
 	}
 
-	queues, err := sqlrun.AllInNewTx(ctx, db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
+	var queues []string
+	err := b.db.InReadTx(ctx, func(ctx context.Context) (err error) {
+		queues, err = b.records.listQueues(ctx)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -97,7 +104,7 @@ func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner,
 			b.retryID = ""
 		}
 
-		page, err := backfillPage[string](ctx, db, "scan_retries", b.retryQueue, b.retryID, pageSize)
+		page, err := backfillPage[string](ctx, b, "scan_retries", b.retryQueue, b.retryID, pageSize)
 		if err != nil {
 			return err
 		}
@@ -114,12 +121,12 @@ func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner,
 }
 
 // backfillPage stores the missing digests of the rows that a scan statement returns, and returns those rows.
-func backfillPage[Position any](ctx context.Context, db *sqlrun.Runner, statement string, args ...any) ([]scannedRow[Position], error) {
+func backfillPage[Position any](ctx context.Context, b *digestBackfill, statement string, args ...any) ([]scannedRow[Position], error) {
 	scanRow := func(scan sqlrun.Scan) (row scannedRow[Position], err error) {
 		err = scan(&row.position, &row.seq, &row.lacksDigest)
 		return row, err
 	}
-	page, err := sqlrun.AllInNewTx(ctx, db, statement, args, scanRow, uow.ReadOnly())
+	page, err := sqlrun.AllInNewTx(ctx, b.db, statement, args, scanRow, uow.ReadOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +139,7 @@ func backfillPage[Position any](ctx context.Context, db *sqlrun.Runner, statemen
 	}
 
 	for seqs := range slices.Chunk(lacking, backfillTxSize) {
-		if err := storeMissingDigests(ctx, db, seqs); err != nil {
+		if err := b.storeMissingDigests(ctx, seqs); err != nil {
 			return nil, err
 		}
 	}
@@ -142,15 +149,15 @@ func backfillPage[Position any](ctx context.Context, db *sqlrun.Runner, statemen
 
 // storeMissingDigests stores the digests of the given rows in a separate transaction. It skips a row that is running or
 // locked, because such a row is about to change anyway.
-func storeMissingDigests(ctx context.Context, db *sqlrun.Runner, seqs []int64) error {
-	return db.InNewTx(ctx, func(ctx context.Context) error {
-		locked, err := sqlrun.All(ctx, db, "lock_idle", []any{seqList(seqs...)}, sqlrun.Column[int64])
+func (b *digestBackfill) storeMissingDigests(ctx context.Context, seqs []int64) error {
+	return b.db.InNewTx(ctx, func(ctx context.Context) error {
+		locked, err := sqlrun.All(ctx, b.db, "lock_idle", []any{seqList(seqs...)}, sqlrun.Column[int64])
 		if err != nil {
 			return err
 		}
 
 		for _, seq := range locked {
-			if _, err := storeMissingDigest(ctx, db, seq); err != nil {
+			if _, err := b.records.storeMissingDigest(ctx, seq); err != nil {
 				return err
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
@@ -140,7 +141,7 @@ func (c SubscriberConfig) validate() error {
 
 // engineConfig returns the settings of the engine that delivers the named queue. gate is nil unless the consumer is
 // throttled. The caller adds the source, the destination and their telemetry.
-func (c SubscriberConfig) engineConfig(name string, gate storage.Gate) queue.Config {
+func engineConfig(c broker.InboxSettings, name string, gate storage.Gate) queue.Config {
 	cfg := queue.Config{
 		Owner:      queue.NewOwner(),
 		Batch:      c.Batch,
@@ -177,8 +178,8 @@ func (c SubscriberConfig) engineConfig(name string, gate storage.Gate) queue.Con
 	return cfg
 }
 
-// retryPolicy returns the backoff of a nacked message. The limit is so high that the engine does not mark the message as
+// nackPolicy returns the backoff of a nacked message. The limit is so high that the engine does not mark the message as
 // dead. The middleware around the handler counts the attempts and makes that decision.
-func (c SubscriberConfig) retryPolicy() queue.RetryPolicy {
+func nackPolicy(c broker.InboxSettings) queue.RetryPolicy {
 	return queue.RetryPolicy{MinDelay: c.MinRetry, MaxDelay: c.MaxRetry, MaxRejections: 1_000_000}
 }

@@ -145,7 +145,7 @@ func (d *deliverer) send(ctx context.Context, row *queue.Row) queue.Result {
 	// A replayed message may have to wait behind other messages of its topic. mergeKeysAndCheckHead checks that, and
 	// can rewrite the ordering keys of stored rows to do so.
 	plan := d.plan()
-	isHead, err := mergeKeysAndCheckHead(ctx, claim, &row.Envelope, plan.TopicKey)
+	isHead, err := d.source.queues.ordering.mergeKeysAndCheckHead(ctx, &claim.rowClaim, &row.Envelope, plan.TopicKey)
 	if err != nil {
 		return queue.Rejected(err)
 	}
@@ -221,7 +221,7 @@ func (d *deliverer) send(ctx context.Context, row *queue.Row) queue.Result {
 // whether the handler was interrupted, so that the release moves the message behind the others.
 func (d *deliverer) finishDelivery(
 	ctx context.Context,
-	claim *rowClaim,
+	claim *heldLease,
 	row *queue.Row,
 	acked, handlerStarted bool,
 ) queue.Result {
@@ -262,7 +262,7 @@ func (d *deliverer) registerDelivery(
 	msg *message.Message,
 	row *queue.Row,
 	origin rowformat.Origin,
-) (*rowClaim, *delivery.Delivery) {
+) (*heldLease, *delivery.Delivery) {
 	envelope := queueapi.EnvelopeOfRow(row.Envelope)
 	key := inbox.Key{
 		Consumer:       d.consumer,
@@ -271,15 +271,18 @@ func (d *deliverer) registerDelivery(
 		IdempotencyKey: envelope.IdempotencyKey,
 		Digest:         row.Inbox.Digest,
 	}
-	claim := &rowClaim{
-		lease:          row.Lease,
-		store:          d.source.store,
-		key:            key,
-		inRetryQueue:   rowformat.IsRetryQueue(d.queue),
-		hasOrderingKey: envelope.OrderingKey != "",
-		failedBefore:   row.Rejections > 0,
+	claim := &heldLease{
+		rowClaim: rowClaim{
+			lease:          row.Lease,
+			store:          d.source.queues.store,
+			key:            key,
+			inRetryQueue:   rowformat.IsRetryQueue(d.queue),
+			hasOrderingKey: envelope.OrderingKey != "",
+			failedBefore:   row.Rejections > 0,
+			acked:          msg.Acked(),
+		},
+		queues:         d.source.queues,
 		mayHaveCrashed: unexplainedClaims(row.Attempt, row.Rejections) > 0,
-		acked:          msg.Acked(),
 	}
 
 	if !claim.inRetryQueue { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
@@ -381,7 +384,7 @@ func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked b
 // The exception is a message that has only waited: a broker's message that was stored before its handler ran, as
 // during a pause, and had not failed before this delivery. It is deleted instead of marked as dead, because an ack to
 // the broker would have dropped it too.
-func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *queue.Row) queue.Result {
+func (d *deliverer) handleAck(claim *heldLease, state *delivery.Delivery, row *queue.Row) queue.Result {
 	// The outcome is already stored, for example by the handler's transaction. finishDelivery has already handled a
 	// stored failure.
 	if claim.hasNothingToWrite() {
@@ -400,7 +403,7 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *qu
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), detachedTimeout)
 	defer cancel()
 
-	store := d.source.store
+	queues := d.source.queues
 	key := claim.key
 
 	// The stored message already includes the changes of the subscriber decorators. They run again on a retry, and one
@@ -415,7 +418,7 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *qu
 	// The stages have decided to delete the message unprocessed: it has only waited and a middleware has swallowed its
 	// error, or it is a copy of another row. Only its failure count must be deleted here.
 	case state.Stored.MustDelete.Load():
-		err = store.protocol().Forget(ctx, key.Consumer, key.MessageID)
+		err = queues.failures.reset(ctx, key.Consumer, key.MessageID)
 
 	case outcome == delivery.Failed, ackedBeforeInbox:
 		err = d.buryAcked(ctx, claim, state, row, ackedReason(ackedBeforeInbox, cause))
@@ -426,12 +429,12 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row *qu
 	// An accepted message was acked without running the handler. Its inbox row is deleted, so that a later message with
 	// the same ID is not skipped.
 	case isUnwanted && !claim.inRetryQueue:
-		err = store.queue.removeFiltered(ctx, claim)
+		err = queues.removeFiltered(ctx, claim)
 
 	case isUnwanted, outcome == delivery.Duplicate:
 		// The message may have no inbox row that shows it as processed. Delete its failure count, or it would still be
 		// listed as retrying.
-		err = store.protocol().Forget(ctx, key.Consumer, key.MessageID)
+		err = queues.failures.reset(ctx, key.Consumer, key.MessageID)
 	}
 
 	// ErrDuplicate means that Bury has found the message already processed or accepted, so this row can be completed.
@@ -475,7 +478,7 @@ func doubtAboutAck(state *delivery.Delivery) delivery.Doubt {
 // before the middlewares ran.
 func (d *deliverer) buryAcked(
 	ctx context.Context,
-	claim *rowClaim,
+	claim *heldLease,
 	state *delivery.Delivery,
 	row *queue.Row,
 	reason string,
@@ -501,7 +504,7 @@ func (d *deliverer) buryAcked(
 		Error:          reason,
 		Attempts:       row.Rejections + 1,
 	}
-	err := d.source.store.protocol().Bury(ctx, dead, details)
+	err := d.source.queues.retries.bury(ctx, dead, details)
 	if !errors.Is(err, delivery.ErrHadSuccess) {
 		return err
 	}
@@ -509,5 +512,5 @@ func (d *deliverer) buryAcked(
 	// Only the store knows of an earlier delivery's success.
 	details.NoHook = true
 	dead.Error = delivery.DoubtSucceeded.Explain(errors.New(reason)).Error()
-	return d.source.store.protocol().Bury(ctx, dead, details)
+	return d.source.queues.retries.bury(ctx, dead, details)
 }

@@ -69,7 +69,7 @@ func (s *trackedQueue) signalNotRenewed(err error) {
 
 // NotRenewed implements [delivery.LeaseStarter]. The channel receives a value whenever a renewal reports the lease
 // as lost.
-func (c *rowClaim) NotRenewed() <-chan struct{} {
+func (c *heldLease) NotRenewed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.notRenewed == nil {
@@ -79,14 +79,14 @@ func (c *rowClaim) NotRenewed() <-chan struct{} {
 }
 
 // setLeaseUntil records that the lease lasts at least until the given time.
-func (c *rowClaim) setLeaseUntil(until time.Time) {
+func (c *heldLease) setLeaseUntil(until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaseUntil = until
 }
 
 // mayHaveExpired reports whether another subscriber can have claimed the row.
-func (c *rowClaim) mayHaveExpired() bool {
+func (c *heldLease) mayHaveExpired() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !time.Now().Before(c.leaseUntil)
@@ -95,14 +95,14 @@ func (c *rowClaim) mayHaveExpired() bool {
 // isStoringFailure reports whether the delivery has failed within its lease, so that Postpone or Bury may be storing
 // the failure. They lock the row and end the lease first, and call [rowClaim.noteFailureStored] only afterward. A
 // renewal in between skips the row, although no other subscriber has claimed it.
-func (c *rowClaim) isStoringFailure() bool {
+func (c *heldLease) isStoringFailure() bool {
 	outcome, _ := c.state.Outcome()
 	return outcome == delivery.Failed && !c.mayHaveExpired()
 }
 
-// wasStartingSince reports whether [rowClaim.startDelivery] may have locked the row since t. It returns false if the
+// wasStartingSince reports whether [heldLease.startDelivery] may have locked the row since t. It returns false if the
 // lease may have expired, because that call can also be waiting for another transaction's lock.
-func (c *rowClaim) wasStartingSince(t time.Time) bool {
+func (c *heldLease) wasStartingSince(t time.Time) bool {
 	c.mu.Lock()
 	wasStarting := c.openStarts > 0 || !c.startEnded.Before(t)
 	c.mu.Unlock()
@@ -111,7 +111,7 @@ func (c *rowClaim) wasStartingSince(t time.Time) bool {
 }
 
 // ignoreObsoleteLeases returns err, an error of the queue, without the lost leases whose messages need no lease
-// anymore; see [rowClaim.lookUpObsolete]. It returns nil if no lost lease remains.
+// anymore; see [heldLease.lookUpObsolete]. It returns nil if no lost lease remains.
 //
 // Like the queue's writes, its queries continue during a graceful shutdown, until the engine's shutdown deadline.
 func (s *trackedQueue) ignoreObsoleteLeases(ctx context.Context, err error) error {
@@ -136,7 +136,7 @@ func (s *trackedQueue) ignoreObsoleteLeases(ctx context.Context, err error) erro
 //
 // It queries the store only while the lease cannot have expired. After that, another subscriber may have claimed the
 // message, so the loss must be reported. A positive result is remembered, and still holds after the expiry.
-func (c *rowClaim) lookUpObsolete(ctx context.Context) bool {
+func (c *heldLease) lookUpObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.
 		found, _ := c.find(ctx)

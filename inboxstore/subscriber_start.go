@@ -17,7 +17,7 @@ import (
 //     waited for the handler's in-flight limit.
 //   - If the handler has the inbox middlewares, they do so instead for an accepted message. A
 //     handler's transaction locks the row with its fence, which needs no further statement. Leased
-//     mode calls [rowClaim.Start].
+//     mode calls [heldLease.Start].
 
 // startRetryDelay is the delay before a start is recorded again while the database is unavailable.
 const startRetryDelay = time.Second
@@ -39,7 +39,7 @@ const (
 
 // recordStart records the start of a delivery in its row, unless the handler's middlewares do that. It returns an error
 // only with startFailed.
-func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) (startOutcome, error) {
+func (d *deliverer) recordStart(ctx context.Context, claim *heldLease) (startOutcome, error) {
 	if d.middlewaresRecordStart(claim) {
 		return startAllowed, nil
 	}
@@ -88,7 +88,7 @@ var (
 
 // recordLateStart implements [delivery.Stored.RecordStart], for a message that has waited for the handler's in-flight
 // limit. It returns an error if the handler must not run.
-func (d *deliverer) recordLateStart(ctx context.Context, claim *rowClaim, watched *watchedRun) error {
+func (d *deliverer) recordLateStart(ctx context.Context, claim *heldLease, watched *watchedRun) error {
 	outcome, err := d.recordStart(ctx, claim)
 	switch outcome {
 	case startAllowed:
@@ -108,7 +108,7 @@ func (d *deliverer) recordLateStart(ctx context.Context, claim *rowClaim, watche
 // record it in the handler's transaction, which a crash rolls back. The subscriber therefore records the start itself
 // if the message may have caused a crash. If the lease expires again, the row then shows whether that message was
 // running.
-func (d *deliverer) middlewaresRecordStart(claim *rowClaim) bool {
+func (d *deliverer) middlewaresRecordStart(claim *heldLease) bool {
 	return d.handlerFences.Load() && !claim.mayHaveCrashed
 }
 
@@ -118,7 +118,7 @@ func (d *deliverer) middlewaresRecordStart(claim *rowClaim) bool {
 // deliveries skip the statement that records their start.
 //
 // The flag is never set for the retry queue, whose rows are not fenced.
-func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Delivery) {
+func (d *deliverer) noteIfHandlerFences(claim *heldLease, state *delivery.Delivery) {
 	fences, _ := claim.renewalState() // the number of transactions that have fenced the row
 
 	settledByFence := fences > 0 && claim.hasNothingToWrite()
@@ -129,7 +129,7 @@ func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Deliver
 
 // Start implements [delivery.LeaseStarter]. It records the start of a handler in leased mode, which has no
 // transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
-func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
+func (c *heldLease) Start(ctx context.Context) (inbox.Outcome, error) {
 	current, err := c.startDelivery(ctx)
 	if err != nil {
 		return inbox.InFlight, err
@@ -161,8 +161,8 @@ func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 }
 
 // startDelivery records the start of the delivery in its row, and reports whether the lease is still current. That write
-// locks the row, so it is noted for [rowClaim.wasStartingSince].
-func (c *rowClaim) startDelivery(ctx context.Context) (current bool, err error) {
+// locks the row, so it is noted for [heldLease.wasStartingSince].
+func (c *heldLease) startDelivery(ctx context.Context) (current bool, err error) {
 	c.mu.Lock()
 	c.openStarts++
 	c.mu.Unlock()
@@ -174,11 +174,18 @@ func (c *rowClaim) startDelivery(ctx context.Context) (current bool, err error) 
 		c.startEnded = time.Now()
 	}()
 
-	return c.store.queue.startDelivery(ctx, c)
+	return c.queues.startDelivery(ctx, c)
 }
 
-// find returns the findings of the claimed message, without those of other payloads with its ID.
-func (c *rowClaim) find(ctx context.Context) ([]inbox.Finding, error) {
-	found, err := c.store.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
-	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != c.key.MessageID }), err
+// find returns the findings of the claimed message. It reads in a separate transaction.
+func (c *heldLease) find(ctx context.Context) (found []inbox.Finding, err error) {
+	err = c.queues.db.InReadTx(ctx, func(ctx context.Context) error {
+		rows, err := c.queues.facts.read(ctx, c.key.MessageID)
+		found = rows.findings(c.key.Consumer)
+		return err
+	})
+	if err != nil {
+		return nil, wrap("find", err)
+	}
+	return found, nil
 }

@@ -2,6 +2,7 @@ package inboxstore
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,8 +10,12 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/queue/sqlqueue"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file wakes the subscriptions of this process when a stored message becomes due or unblocked, so that
@@ -19,20 +24,27 @@ import (
 // retryListener is one subscription to a retry queue.
 type retryListener struct {
 	consumer, topic string
-	queue           retryQueue
+	queue           waker
 	logger          watermill.LoggerAdapter
 	noKeyedRetries  atomic.Bool // wakeBlocked found no retry with an ordering key; cleared by wakeRetries
 	topicWarning    sync.Once   // limits the warning of warnIfTopicUnsubscribed
 }
 
-// listeners holds a store's subscriptions in this process, so that they can be woken. Other
-// processes rely on notifications and polling; see [watchedQueue].
+// listeners holds a store's subscriptions in this process, so that they can be woken. Other processes rely on
+// notifications and polling.
 type listeners struct {
-	acceptedQueue func(consumer string) waker // returns the queue of accepted messages
+	db     *sqlrun.Runner
+	stored *sqlqueue.InboxTable
 
-	mu     sync.Mutex
-	all    []*retryListener
-	alarms map[string]queueAlarms // by consumer
+	mu         sync.Mutex
+	all        []*retryListener
+	alarms     map[string]queueAlarms     // by consumer
+	subscribed map[string]*sqlqueue.Queue // queues of the consumers that have subscribed in this process
+}
+
+// newListeners returns the listeners of the queues in stored. db runs their statements.
+func newListeners(db *sqlrun.Runner, stored *sqlqueue.InboxTable) *listeners {
+	return &listeners{db: db, stored: stored, alarms: map[string]queueAlarms{}, subscribed: map[string]*sqlqueue.Queue{}}
 }
 
 // queueAlarms holds the alarms of a consumer's two queues.
@@ -49,10 +61,6 @@ func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 		alarms = queueAlarms{
 			accepted: &alarm{wake: func() { ls.acceptedQueue(consumer).WakeAtCursors() }},
 			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, waker.WakeAtCursors) }},
-		}
-
-		if ls.alarms == nil {
-			ls.alarms = map[string]queueAlarms{}
 		}
 
 		ls.alarms[consumer] = alarms
@@ -72,16 +80,21 @@ func (q queueAlarms) subscribe() (stop func()) {
 	}
 }
 
-// add registers a subscription to a retry queue for wake-ups, until remove is called.
-func (ls *listeners) add(l *retryListener) (remove func()) {
+// add registers a subscription to the consumer's retry queue for wake-ups, until ctx is canceled. An empty topic stands
+// for all topics. logger receives the warning about a failed message that no subscription would receive.
+func (ls *listeners) add(ctx context.Context, consumer, topic string, queue waker, logger watermill.LoggerAdapter) *retryListener {
+	l := &retryListener{consumer: consumer, topic: topic, queue: queue, logger: logger}
+
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.all = append(ls.all, l)
-	return func() {
+
+	context.AfterFunc(ctx, func() {
 		ls.mu.Lock()
 		defer ls.mu.Unlock()
 		ls.all = slices.DeleteFunc(ls.all, func(other *retryListener) bool { return other == l })
-	}
+	})
+	return l
 }
 
 // forConsumer returns the consumer's listeners in a new slice. The caller must not hold ls.mu.
@@ -125,11 +138,11 @@ func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 	}
 }
 
-// wakeBlocked wakes the subscribers of the retry queue after accepted messages with ordering keys
+// wakeBlocked wakes the subscribers of l's retry queue after accepted messages with ordering keys
 // have finished, because retries with the same keys may have been blocked behind them. It does
 // nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
 // extra queries.
-func (l *retryListener) wakeBlocked(ctx context.Context, store *Store) {
+func (ls *listeners) wakeBlocked(ctx context.Context, l *retryListener) {
 	// The flag is set before the query. If it were set afterward, it could overwrite the clearing by a concurrent
 	// wakeRetries, and hide that call's new row. The flag stays set only if the query finds no row with an ordering
 	// key.
@@ -140,10 +153,10 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *Store) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	found, due, err := findKeyedRetries(ctx, store, l.consumer)
+	found, due, err := ls.findKeyedRetries(ctx, l.consumer)
 	mayBeDue := err != nil || due // after a failed query, waking is the safe choice
 	if mayBeDue {
-		store.queue.listeners.wakeRetries(l.consumer, waker.WakeAtCursors)
+		ls.wakeRetries(l.consumer, waker.WakeAtCursors)
 		return
 	}
 
@@ -154,12 +167,12 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *Store) {
 
 // findKeyedRetries reports whether a consumer's retry queue may have rows with an ordering key, and
 // whether one of them may be due.
-func findKeyedRetries(ctx context.Context, store *Store, consumer string) (found, due bool, err error) {
+func (ls *listeners) findKeyedRetries(ctx context.Context, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
 
 	// first_keyed reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and false
 	// only if no such row is due.
-	found, err = store.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
+	found, err = ls.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
 	return found, due, err
 }
 
@@ -220,4 +233,78 @@ func (ls *listeners) warnIfTopicUnsubscribed(r *record) {
 // topic always matches. The row may hold the topic with escapes; see [writeSeparately].
 func matchesTopic(filter, topic string) bool {
 	return filter == "" || topic == "" || topic == filter || topic == storage.EscapeASCII(filter)
+}
+
+// acceptedQueue returns a consumer's queue of accepted messages. Only queues with subscribers are cached, because only they
+// need wake-ups. Caching every queue could use unlimited memory, since consumer names may come from
+// external input.
+func (ls *listeners) acceptedQueue(consumer string) *sqlqueue.Queue {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if known := ls.subscribed[consumer]; known != nil {
+		return known
+	}
+	return ls.stored.Queue(consumer)
+}
+
+// subscribeAccepted returns a consumer's queue of accepted messages and caches it. Accept then appends to the same value that the
+// subscriber claims from, and so can wake it.
+func (ls *listeners) subscribeAccepted(consumer string) *sqlqueue.Queue {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.subscribed[consumer] == nil {
+		ls.subscribed[consumer] = ls.stored.Queue(consumer)
+	}
+	return ls.subscribed[consumer]
+}
+
+// wakeEverywhere wakes the subscribers of the consumers in this process and in others. Call it after
+// an operator's change has committed.
+func (ls *listeners) wakeEverywhere(ctx context.Context, consumers ...string) {
+	var queues []string
+	for _, consumer := range consumers {
+		ls.wake(consumer)
+		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
+	}
+	if len(queues) > 0 {
+		backend.Of(ls.db.Work()).Notifier().Announce(ctx, queues...)
+	}
+}
+
+// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The library cannot observe the
+// commit of a joined transaction, one that the application has begun. In that case, the queues are announced before the
+// commit, and the subscribers rely on repeated notifications or a poll. If AfterEnd fails for another reason, such as a
+// ctx without a transaction, no subscriber is woken.
+func (ls *listeners) wakeAfterCommit(ctx context.Context, consumer string) {
+	err := backend.Of(ls.db.Work()).AfterEnd(ctx, func(committed bool) {
+		if committed {
+			ls.wakeEverywhere(ctx, consumer)
+		}
+	})
+	if errors.Is(err, uow.ErrJoined) {
+		backend.Of(ls.db.Work()).Notifier().AnnounceUncommitted(ctx, consumer, rowformat.RetryQueue(consumer))
+	}
+}
+
+// noteKeyedRetry records that the consumer's retry queue may have a new row with an ordering key, so that
+// [listeners.wakeBlocked] resumes its checks.
+func (ls *listeners) noteKeyedRetry(consumer string) {
+	for _, l := range ls.forConsumer(consumer) {
+		l.noKeyedRetries.Store(false)
+	}
+}
+
+// wakeAfter wakes the subscribers of a queue, which can be a retry queue, when wait has passed.
+func (ls *listeners) wakeAfter(queue string, wait time.Duration) {
+	alarms := ls.alarmsOf(rowformat.Consumer(queue))
+	if rowformat.IsRetryQueue(queue) {
+		alarms.retries.add(wait)
+	} else {
+		alarms.accepted.add(wait)
+	}
+}
+
+// startAlarms makes the consumer's alarms wake its queues whenever a retry is due, until stop is called.
+func (ls *listeners) startAlarms(consumer string) (stop func()) {
+	return ls.alarmsOf(consumer).subscribe()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
@@ -20,15 +21,15 @@ type watchdog struct {
 	timers   sync.WaitGroup     // counts the timers and their reports, for which a subscription waits when it ends
 }
 
-func newWatchdog(store *Store, cfg SubscriberConfig) *watchdog {
-	return &watchdog{timeout: cfg.HandleTimeout, logger: cfg.Logger, overruns: activity.NewOverruns(store.work)}
+func newWatchdog(queues *deliveryQueues, cfg broker.InboxSettings) *watchdog {
+	return &watchdog{timeout: cfg.HandleTimeout, logger: cfg.Logger, overruns: activity.NewOverruns(queues.db.Work())}
 }
 
 // watchedRun times one delivery. The subscriber calls start only after the wait for a worker or an in-flight limit, so
 // that the messages behind a hung handler are not reported.
 type watchedRun struct {
 	*watchdog
-	claim *rowClaim
+	claim *heldLease
 
 	mu        sync.Mutex
 	timer     *time.Timer // calls report after the timeout; nil until start

@@ -1,14 +1,20 @@
 package inboxstore
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // maxWebhookEvents limits the events of one request, and thus the size of its transaction. The
@@ -37,13 +43,91 @@ func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	if err := errors.Join(cfg.setDefaultsAndValidate(), storeErr); err != nil {
 		return nil, err
 	}
-	return &webhook{store: store, cfg: cfg}, nil
+	return newWebhook(webhookAcceptor{store: store}, cfg.settings()), nil
 }
 
-// webhook is the handler that [Webhook] returns.
+// webhook is the HTTP handler of a webhook.
 type webhook struct {
-	store Acceptor
-	cfg   WebhookConfig
+	store webhookStore
+	cfg   webhookSettings
+}
+
+// newWebhook returns a handler that stores the events of each request in store.
+func newWebhook(store webhookStore, cfg webhookSettings) http.Handler {
+	return &webhook{store: store, cfg: cfg}
+}
+
+// webhookSettings is a valid inboxstore.WebhookConfig with its defaults. That type describes the fields.
+type webhookSettings struct {
+	Consumers     []string
+	IDHeader      string
+	ID            func(r *http.Request, body []byte) (string, error)
+	Verify        func(r *http.Request, body []byte) error
+	Describe      func(r *http.Request, e *webhookEnvelope)
+	Split         func(r *http.Request, body []byte) ([][]byte, error)
+	Respond       func(w http.ResponseWriter, r *http.Request, body []byte)
+	MaxBody       int64
+	RetryAfter    time.Duration
+	RefuseChanged bool
+	Logger        watermill.LoggerAdapter
+}
+
+// webhookEnvelope is an event for one consumer. It converts to inboxstore.Envelope.
+type webhookEnvelope struct {
+	Consumer string
+	outboxstore.Envelope
+}
+
+// webhookResult is the result of accepting one envelope.
+type webhookResult struct {
+	Seq     int64           // the row of the message, or of its original
+	Verdict knownid.Verdict // how the message compares with an earlier one that has its ID or idempotency key
+}
+
+// webhookStore stores a webhook's events.
+type webhookStore interface {
+	// AcceptOwn commits the envelopes in a new transaction, and returns a result for each. It passes their conflicts to
+	// [webhookConflictsIn] instead of failing.
+	AcceptOwn(ctx context.Context, envelopes []webhookEnvelope) ([]webhookResult, error)
+
+	// Bury stores a dead letter in a separate transaction.
+	Bury(ctx context.Context, dead inbox.Dead, details delivery.Details) error
+}
+
+// settings returns c in the form that package webhook takes.
+func (c WebhookConfig) settings() webhookSettings {
+	settings := webhookSettings{
+		Consumers:     c.Consumers,
+		IDHeader:      c.IDHeader,
+		ID:            c.ID,
+		Verify:        c.Verify,
+		Split:         c.Split,
+		Respond:       c.Respond,
+		MaxBody:       c.MaxBody,
+		RetryAfter:    c.RetryAfter,
+		RefuseChanged: c.RefuseChanged,
+		Logger:        c.Logger,
+	}
+	if c.Describe != nil {
+		settings.Describe = func(r *http.Request, e *webhookEnvelope) { c.Describe(r, (*Envelope)(e)) }
+	}
+	return settings
+}
+
+// webhookAcceptor is the [webhookStore] of an [Acceptor], which can be an application's wrapper of the store.
+type webhookAcceptor struct{ store Acceptor }
+
+func (a webhookAcceptor) AcceptOwn(ctx context.Context, events []webhookEnvelope) ([]webhookResult, error) {
+	envelopes := convertAll(events, func(e webhookEnvelope) Envelope { return Envelope(e) })
+	results, err := a.store.AcceptOwn(ctx, envelopes...)
+
+	return convertAll(results, func(r Result) webhookResult {
+		return webhookResult{Seq: r.Seq, Verdict: backend.Of(r).Verdict}
+	}), err
+}
+
+func (a webhookAcceptor) Bury(ctx context.Context, dead inbox.Dead, details delivery.Details) error {
+	return a.store.unwrapped().protocol().Bury(ctx, dead, details)
 }
 
 // webhookRequest is a request whose body has been read.

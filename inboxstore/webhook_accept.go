@@ -11,7 +11,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
@@ -44,7 +43,7 @@ func (h *webhook) accept(w http.ResponseWriter, request webhookRequest, events [
 	for i, e := range envelopes {
 		key := envelopeKey(e.Consumer, e.Envelope)
 		first := firsts.Of(key)
-		if first.DeadSeq == results[i].Seq && backend.Of(results[i]).Verdict != knownid.Conflict {
+		if first.DeadSeq == results[i].Seq && results[i].Verdict != knownid.Conflict {
 			ident.LogIfCompensated(h.cfg.Logger, key, first)
 		}
 	}
@@ -69,14 +68,14 @@ func (h *webhook) accept(w http.ResponseWriter, request webhookRequest, events [
 }
 
 // envelopes returns one envelope per event and consumer: first all those of the first event, and so on.
-func (h *webhook) envelopes(request webhookRequest, events []webhookEvent) []Envelope {
+func (h *webhook) envelopes(request webhookRequest, events []webhookEvent) []webhookEnvelope {
 	const ellipsis = "…" // inbox.Clean appends it to a truncated text
 	contentType := inbox.Clean(request.http.Header.Get("Content-Type"), outboxstore.MaxText-len(ellipsis))
 
-	envelopes := make([]Envelope, 0, len(events)*len(h.cfg.Consumers))
+	envelopes := make([]webhookEnvelope, 0, len(events)*len(h.cfg.Consumers))
 	for _, event := range events {
 		for _, consumer := range h.cfg.Consumers {
-			e := Envelope{
+			e := webhookEnvelope{
 				Consumer: consumer,
 				Envelope: outboxstore.Envelope{
 					Topic:       consumer,
@@ -99,7 +98,7 @@ func (h *webhook) envelopes(request webhookRequest, events []webhookEvent) []Env
 
 // commit stores the envelopes in a new transaction, and then the dead letters of their conflicts. The HTTP server cancels
 // requestCtx when the sender disconnects, and commit then continues for disconnectGrace.
-func (h *webhook) commit(requestCtx context.Context, envelopes []Envelope, conflicts *webhookConflicts) ([]Result, error) {
+func (h *webhook) commit(requestCtx context.Context, envelopes []webhookEnvelope, conflicts *webhookConflicts) ([]webhookResult, error) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(requestCtx))
 	defer cancel(nil)
 
@@ -120,7 +119,7 @@ func (h *webhook) commit(requestCtx context.Context, envelopes []Envelope, confl
 		defer cancelDeadline()
 	}
 
-	results, err := h.store.AcceptOwn(ctx, envelopes...)
+	results, err := h.store.AcceptOwn(ctx, envelopes)
 	if err == nil {
 		err = conflicts.bury(ctx, h.store)
 	}

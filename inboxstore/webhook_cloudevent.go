@@ -19,6 +19,11 @@ var errCloudEventBatch = errors.New("batches of CloudEvents are not supported; s
 // A structured event can be in UTF-8, or in UTF-16 with a byte order mark. Its body
 // is stored unchanged. Batches are rejected.
 func CloudEventID(r *http.Request, body []byte) (string, error) {
+	return cloudEventID(r, body)
+}
+
+// cloudEventID returns the message ID of a CloudEvent in binary or structured mode.
+func cloudEventID(r *http.Request, body []byte) (string, error) {
 	// In binary mode, the attributes are in headers. A Ce-Id header takes precedence, whatever the content type is.
 	source := r.Header.Get("Ce-Source")
 	id := r.Header.Get("Ce-Id")

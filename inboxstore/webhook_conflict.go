@@ -82,25 +82,42 @@ func withWebhookConflicts(ctx context.Context) (context.Context, *webhookConflic
 // collectWebhookConflicts takes over the conflicts among results if a webhook has called Accept. It clears
 // [Result.Conflict], so that the call does not fail.
 func collectWebhookConflicts(ctx context.Context, envelopes []Envelope, results []Result) error {
-	conflicts, isWebhook := ctx.Value(webhookConflictsKey{}).(*webhookConflicts)
-	if !isWebhook {
+	conflicts := webhookConflictsIn(ctx)
+	if conflicts == nil {
 		return nil
 	}
 
-	var letters []conflictLetter
+	var conflicting []webhookEnvelope
 	for i, e := range envelopes {
 		// The field is also set for the duplicate of a canceled message, but a sender's resend is no conflict.
 		results[i].Conflict = false
 		if backend.Of(results[i]).Verdict == knownid.Conflict {
-			letters = append(letters, newConflictLetter(e.Consumer, e.Envelope, errEventIDReused))
+			conflicting = append(conflicting, webhookEnvelope(e))
 		}
 	}
-	if len(letters) == 0 {
+
+	return conflicts.addAfterCommit(ctx, conflicting)
+}
+
+// webhookConflictsIn returns the conflicts of the request to which ctx belongs, or nil if no webhook has called Accept.
+func webhookConflictsIn(ctx context.Context) *webhookConflicts {
+	conflicts, _ := ctx.Value(webhookConflictsKey{}).(*webhookConflicts)
+	return conflicts
+}
+
+// addAfterCommit adds the dead letters of conflicting envelopes when the transaction of ctx commits. Until then, the
+// transaction can be retried, with other results.
+func (c *webhookConflicts) addAfterCommit(ctx context.Context, envelopes []webhookEnvelope) error {
+	if len(envelopes) == 0 {
 		return nil
 	}
 
-	// The transaction can still be retried, with other results.
-	return uow.AfterCommit(ctx, func() { conflicts.add(letters) })
+	letters := make([]conflictLetter, len(envelopes))
+	for i, e := range envelopes {
+		letters[i] = newConflictLetter(e.Consumer, e.Envelope, errEventIDReused)
+	}
+
+	return uow.AfterCommit(ctx, func() { c.add(letters) })
 }
 
 func (c *webhookConflicts) add(letters []conflictLetter) {
@@ -110,9 +127,9 @@ func (c *webhookConflicts) add(letters []conflictLetter) {
 }
 
 // bury stores the collected dead letters. Call it after the transaction of Accept has committed.
-func (c *webhookConflicts) bury(ctx context.Context, store Acceptor) error {
+func (c *webhookConflicts) bury(ctx context.Context, store webhookStore) error {
 	for _, letter := range c.letters {
-		err := store.unwrapped().protocol().Bury(uow.Detach(ctx), letter.dead, letter.details)
+		err := store.Bury(uow.Detach(ctx), letter.dead, letter.details)
 
 		// After ErrDuplicate, an operator has already replayed this dead letter, or has just erased the ID.
 		if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
